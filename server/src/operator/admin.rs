@@ -20,6 +20,8 @@ use crate::dispatch::services::Services;
 use crate::operator::health;
 use crate::operator::https;
 use crate::operator::limits::Audience;
+use crate::operator::on_call::gate::Gate;
+use crate::operator::on_call::{self, OnCall, Operator, Order};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -37,7 +39,7 @@ use oxkeeper_monitor::four_letter::{Mode, environment};
 use oxkeeper_monitor::health::{Health, Serving};
 use oxkeeper_monitor::json::Json;
 use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{SessionId, Zxid, perms};
 use oxkeeper_replica::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
 use std::fs::File;
@@ -75,6 +77,9 @@ pub struct Attached {
     views: Views,
     largest: console::Largest,
     history: console::History,
+    on_call: Arc<OnCall>,
+    /// For searches in the logs.
+    searches: Gate,
     tasks: Tasks,
     snapshots: SnapshotRequests,
     restore: Arc<RestoreRequest>,
@@ -399,6 +404,8 @@ impl Handler for AdminServer {
             }
             "/api/log_level" => self.log_level(attached.as_deref(), request),
             "/api/move_leader" => self.move_leader(attached.as_deref(), request),
+            "/api/disconnect" => order(attached.as_deref(), request, Order::Disconnect),
+            "/api/end_session" => order(attached.as_deref(), request, Order::End),
             _ if self.config.console_enabled => console::handle(
                 &self.page,
                 &self.config,
@@ -562,6 +569,37 @@ impl AdminServer {
     }
 }
 
+/// Closes a connection or ends a session.
+fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Response {
+    if request.method != "POST" {
+        return one_field("error", Err((405, "a client is stopped with POST")))
+            .with("Allow", "POST");
+    }
+    let Some(attached) = attached else { return one_field("error", Err((503, NOT_SERVING))) };
+    let mut ids = Vec::new();
+    let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
+        |(status, error)| {
+            let remedy = "this needs the login of a user with the permission ADMIN on /";
+            on_call::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
+        },
+    );
+    let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
+    let is_now = order == Order::End && request.parameter("now") == Some("true");
+    let order = if is_now { Order::EndNow } else { order };
+    let target = request.parameter("session").or_else(|| request.parameter("address"));
+    value(attached.on_call.order(&operator, admission, order, target.unwrap_or_default()))
+}
+
+/// Answers with a JSON value, or with the error.
+fn value(outcome: Result<serde_json::Value, on_call::Refusal>) -> Response {
+    match outcome {
+        Ok(value) => json(200, format!("{value}\n")),
+        Err(on_call::Refusal(status, error)) => {
+            json(status, format!("{}\n", serde_json::json!({"error": error})))
+        }
+    }
+}
+
 /// Makes a change for a user who may, and writes each attempt to the audit log.
 fn operate<T>(
     attached: Option<&Attached>,
@@ -622,6 +660,7 @@ impl Attached {
         tasks: Tasks,
         snapshots: SnapshotRequests,
         restore: Arc<RestoreRequest>,
+        on_call: Arc<OnCall>,
     ) -> Self {
         let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
         let history = console::History::start(&dispatcher);
@@ -631,6 +670,8 @@ impl Attached {
             views,
             history,
             largest: Default::default(),
+            on_call,
+            searches: Gate::of_elapsed_time(),
             tasks,
             snapshots,
             restore,

@@ -2,11 +2,14 @@
 //!
 //! | module | request |
 //! |---|---|
-//! | this one | `overview`, `watches` |
+//! | this one | `overview`, `watches`; `clients` of this member |
+//! | [`on_call`] | `ensemble_clients`, `session`, `who`: the clients of all members |
+//! | `changes` | `changes`: the history of a znode |
 //! | `history` | `history`: the last hour |
 //! | `znode` | `node`: a znode with a page of its children, and changes if the configuration allows them |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
+mod changes;
 mod history;
 mod largest;
 mod znode;
@@ -14,18 +17,21 @@ mod znode;
 pub use history::History;
 pub use largest::Largest;
 
-use crate::operator::admin::{Attached, guard};
+use crate::operator::admin::{Attached, guard, value};
+use crate::operator::on_call;
 use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::{ObserverView, QuorumView};
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_monitor::admin::page::Page;
-use oxkeeper_monitor::four_letter::{Entry, Needs, ServerView};
+use oxkeeper_monitor::four_letter::{Needs, ServerView};
 use oxkeeper_monitor::json::Json;
 use oxkeeper_monitor::metrics::{Reading, Summary, SummaryReading, SummarySet};
+use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::CoreCounts;
 use std::cmp::Reverse;
+use std::net::IpAddr;
 use std::sync::Mutex;
 
 /// Bounds on the lists in answers.
@@ -63,6 +69,7 @@ pub fn handle(
         Ok(ids) => ids,
         Err((status, error)) => return refuse(status, error),
     };
+    let parameter = |key| request.parameter(key).unwrap_or_default();
     match (request.method.as_str(), name) {
         ("POST", "node") if config.console_edit => znode::edit(attached, ids, request, body),
         ("POST", "node") => {
@@ -71,7 +78,7 @@ pub fn handle(
         ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
         (_, "overview") => {
             let _turn = unpoisoned(turn.lock());
-            overview(attached, config, &ids)
+            overview(attached, config, &ids, request.peer.ip())
         }
         (_, "watches") => {
             let _turn = unpoisoned(turn.lock());
@@ -82,6 +89,17 @@ pub fn handle(
                 request.parameter("since").and_then(|since| since.parse().ok()).unwrap_or(0);
             answer(200, |json| attached.history.write(since_ms, json))
         }
+        (_, "clients") => match attached.on_call.admit(&ids) {
+            Ok(()) => {
+                let _turn = unpoisoned(turn.lock());
+                attached.views.clients(request)
+            }
+            Err(refusal) => value(Err(refusal)),
+        },
+        (_, "ensemble_clients") => value(attached.on_call.heaviest(&ids)),
+        (_, "session") => value(attached.on_call.client(&ids, parameter("id"))),
+        (_, "who") => value(attached.on_call.who(&ids, SessionId::NONE, parameter("path"))),
+        (_, "changes") => value(changes::answer(attached, &ids, request)),
         (_, "largest") => largest::answer(attached, &ids),
         (_, "node") => znode::show(attached, &ids, request),
         _ => Response::failure(404, "There is nothing here."),
@@ -98,8 +116,9 @@ fn refuse(status: u16, error: &str) -> Response {
     answer(status, |json| json.key("error").text(error))
 }
 
-fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Response {
+fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity], peer: IpAddr) -> Response {
     let (dispatcher, services) = (&attached.dispatcher, &attached.services);
+    let only_from = (!on_call::may_see_clients(dispatcher, ids)).then_some(peer);
     let needs = Needs {
         connections: true,
         statistics: true,
@@ -125,6 +144,7 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
             json.key("serving").boolean(view.serving);
             json.key("mode").text(view.mode.word());
             json.key("edit").boolean(config.console_edit);
+            json.key("ends_sessions").boolean(services.config.operator.ends_sessions);
             json.key("commands").text(&config.command_url);
             json.key("uptime_ms").integer(services.uptime_ms());
             json.key("zxid").text(&statistics.zxid.to_string());
@@ -151,7 +171,7 @@ fn overview(attached: &Attached, config: &AdminConfig, ids: &[Identity]) -> Resp
             ] {
                 distribution(json, key, reading.summary(summary));
             }
-            connections(json, view);
+            connections(json, view, only_from);
             json.key("busiest").array(|json| {
                 for (path, row) in &namespaces {
                     json.object(|json| {
@@ -223,11 +243,15 @@ fn members(json: &mut Json, quorum: Option<&QuorumView>) {
     });
 }
 
-fn connections(json: &mut Json, view: &ServerView<'_>) {
+/// Writes the connections of this member, or only those from one address.
+fn connections(json: &mut Json, view: &ServerView<'_>, only_from: Option<IpAddr>) {
     json.key("connection_count").integer(view.connections.len() as u64);
     json.key("connections").array(|json| {
         // If there are too many, those with the most requests.
         let mut connections: Vec<_> = view.connections.iter().collect();
+        connections.retain(|connection| {
+            only_from.is_none_or(|own| own == connection.address.ip().to_canonical())
+        });
         if connections.len() > MOST_CONNECTIONS {
             connections.sort_by_key(|connection| Reverse(connection.received));
         }
@@ -288,22 +312,10 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<(String, [i
 }
 
 fn watches(attached: &Attached, ids: &[Identity]) -> Response {
-    let mut counts: Vec<(String, u64)> = Vec::new();
-    attached.views.gather(Needs { watches_by_path: true, ..Needs::default() }, |view| {
-        let walked = view.watches_by_path.map(|listing| {
-            listing.walk(&mut |entry| {
-                match entry {
-                    Entry::Path(path) => counts.push((path.to_owned(), 0)),
-                    Entry::Session(_) => counts.last_mut().expect("a path comes first").1 += 1,
-                }
-                Ok(())
-            })
-        });
-        debug_assert!(walked.is_none_or(|walked| walked.is_ok()));
-    });
-    counts.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
+    // Some of them may be hidden from this caller.
+    let (paths, counts) = attached.views.most_watched(5 * MOST_WATCHED_PATHS);
     answer(200, |json| {
-        json.key("paths").integer(counts.len() as u64);
+        json.key("paths").integer(paths as u64);
         json.key("watches").array(|json| {
             for (path, watchers) in counts
                 .iter()

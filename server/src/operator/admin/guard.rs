@@ -108,7 +108,7 @@ pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Re
     let ids = login(attached, request, proof)
         .filter(|_| proof.matches(' ').count() < 2)
         .ok_or(WRONG_LOGIN)?;
-    owns_root(attached, &ids, false)
+    has_on_root(attached, &ids, &EVERY_PERMISSION, false)
 }
 
 /// Checks the user who moves the leader or sets the level of the log. The identities of the login
@@ -122,13 +122,26 @@ pub fn admit_operator(
     request: &Request,
     ids: &mut Vec<Identity>,
 ) -> Result<(), Refusal> {
+    admit_with(attached, request, ids, &EVERY_PERMISSION)
+}
+
+/// Works like [`admit_operator`] for an operation that needs these permissions on `/`.
+///
+/// # Errors
+/// As there.
+pub fn admit_with(
+    attached: &Attached,
+    request: &Request,
+    ids: &mut Vec<Identity>,
+    permissions: &[i32],
+) -> Result<(), Refusal> {
     let proof = request.field("authorization").ok_or(NO_LOGIN)?;
     *ids = login(attached, request, proof).ok_or(WRONG_LOGIN)?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
     if !ids.contains(&Identity::super_user()) {
         caller(attached, request)?;
     }
-    owns_root(attached, ids, is_only_address(ids))
+    has_on_root(attached, ids, permissions, is_only_address(ids))
 }
 
 /// Returns whether a login proves nothing but the address, which every caller has.
@@ -136,8 +149,13 @@ fn is_only_address(ids: &[Identity]) -> bool {
     ids.iter().all(|identity| &*identity.scheme == "ip")
 }
 
-/// Checks all permissions on `/`. With `must_be_named`, entries for `world` do not count.
-fn owns_root(attached: &Attached, ids: &[Identity], must_be_named: bool) -> Result<(), Refusal> {
+/// Checks permissions on `/`. With `must_be_named`, entries for `world` do not count.
+fn has_on_root(
+    attached: &Attached,
+    ids: &[Identity],
+    permissions: &[i32],
+    must_be_named: bool,
+) -> Result<(), Refusal> {
     let (tree, schemes) = (attached.dispatcher.tree(), &attached.services.schemes);
     let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
     let has = |perm| {
@@ -147,7 +165,7 @@ fn owns_root(attached: &Attached, ids: &[Identity], must_be_named: bool) -> Resu
             schemes.permits(root.acl(), perm, ids)
         }
     };
-    if EVERY_PERMISSION.into_iter().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
+    if permissions.iter().copied().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
 }
 
 /// Returns whether the caller may read the znode at a path and each one above it, as far as they

@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_proto::{AclList, ErrorCode, perms};
+use oxkeeper_tree::OwnerKind;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -119,6 +120,7 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
     let may_read = schemes.permits(node.acl(), perms::READ, ids);
     let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
     let stat = node.stat();
+    let is_ephemeral = may_see_acl && matches!(node.owner_kind(), OwnerKind::Ephemeral(_));
     let child_count = if may_see_acl { node.child_count() } else { 0 };
     let data: Option<Vec<u8>> = may_read
         .then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec()))
@@ -138,6 +140,7 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
     answer(200, |json| {
         json.key("path").text(path);
         json.key("may_read").boolean(may_read);
+        json.key("is_ephemeral").boolean(is_ephemeral);
         json.key("stat").object(|json| {
             if !may_see_acl {
                 return;
@@ -192,7 +195,7 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
 }
 
 /// Returns permissions in the letters of zkCli.
-fn letters(bits: i32) -> String {
+pub(super) fn letters(bits: i32) -> String {
     [
         (perms::CREATE, 'c'),
         (perms::DELETE, 'd'),

@@ -1,0 +1,194 @@
+//! Answers an operator's questions about clients for the whole ensemble, and stops clients.
+//!
+//! Each member knows only its own connections. The member that the operator has reached checks the
+//! permissions, asks the others ([`crate::peers::questions`]), and shows what the caller may see. So
+//! no credentials leave it.
+//!
+//! | module | content |
+//! |---|---|
+//! | `own` | what a member tells the others about its connections |
+//! | `survey` | asks all members, and notes which have not answered |
+//! | `who` | holder, waiters and watchers of a znode |
+//! | `clients` | the heaviest clients, and one client with its ephemerals and watches |
+//! | `ending` | closes connections and ends sessions |
+//! | `inquiries` | the requests of `oxkeeper cli` |
+//! | `gate` | bounds the share of a processor that all this takes |
+
+mod clients;
+mod ending;
+pub mod gate;
+mod inquiries;
+mod own;
+mod survey;
+mod who;
+
+pub use clients::may_see_clients;
+pub use ending::{Operator, Order};
+
+use crate::clients::tasks::Tasks;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::views::Views;
+use crate::peers::PeerSockets;
+use crate::peers::questions::Members;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{Place, ThreadGroup};
+use gate::Gate;
+use oxkeeper_proto::SessionId;
+use serde_json::Value;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+/// Bound on the inquiries, and on the questions of other members, that wait for their thread.
+const MOST_WAITING: usize = 16;
+
+/// Why a request was not carried out: a status of HTTP, and the cause with its remedy.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Refusal(pub u16, pub String);
+
+impl Refusal {
+    fn new(status: u16, text: impl Into<String>) -> Self {
+        Self(status, text.into())
+    }
+}
+
+/// What the AdminServer and the threads of this module share.
+pub struct OnCall {
+    dispatcher: Arc<Dispatcher>,
+    tasks: Tasks,
+    views: Views,
+    /// `None` on a standalone server.
+    members: Option<Members>,
+    /// For the callers of this member.
+    gate: Gate,
+    /// For the questions of other members.
+    answers: Gate,
+    endings: ending::Endings,
+}
+
+impl OnCall {
+    /// Starts the threads. Call it before the reactors run.
+    ///
+    /// # Errors
+    /// The system has no thread for us.
+    pub fn start(
+        threads: &mut ThreadGroup,
+        dispatcher: &Arc<Dispatcher>,
+        tasks: &Tasks,
+        sockets: Option<&PeerSockets>,
+    ) -> Result<Arc<Self>, Failure> {
+        let this = Arc::new(Self {
+            dispatcher: dispatcher.clone(),
+            tasks: tasks.clone(),
+            views: Views::new(dispatcher.clone()),
+            members: sockets.map(PeerSockets::members),
+            gate: Gate::of_processor_time(),
+            answers: Gate::of_processor_time(),
+            endings: ending::Endings::default(),
+        });
+        let inquiries = this.spawn(threads, "Inquiries", inquiries::answer)?;
+        for reactor in &dispatcher.reactors {
+            unpoisoned(reactor.front.lock()).take_inquiries(desk(inquiries.clone()));
+        }
+        // Other members are answered by a thread that never waits for them. Otherwise two members
+        // that ask at the same moment would wait for each other.
+        if let Some(members) = &this.members {
+            members.take_questions(desk(this.spawn(threads, "Answers", own::answer_member)?));
+        }
+        if dispatcher.services.config.operator.ends_sessions {
+            let for_thread = this.clone();
+            let thread = threads
+                .spawn(Place::FourLetterWords, "Endings", move || ending::run(&for_thread))?;
+            this.endings.connect(thread);
+        }
+        Ok(this)
+    }
+
+    /// Starts a thread that handles the items of a queue until it gets `None`.
+    fn spawn<T: Send + 'static>(
+        self: &Arc<Self>,
+        threads: &mut ThreadGroup,
+        name: &str,
+        handle: fn(&Self, T),
+    ) -> Result<SyncSender<Option<T>>, Failure> {
+        let (sender, items) = sync_channel(MOST_WAITING);
+        let (this, for_stop) = (self.clone(), sender.clone());
+        let run = move || {
+            while let Ok(Some(item)) = items.recv() {
+                if !this.is_stopping() {
+                    handle(&this, item);
+                }
+            }
+        };
+        threads.spawn_until(
+            Place::FourLetterWords,
+            name,
+            move || drop(for_stop.send(None)),
+            run,
+        )?;
+        Ok(sender)
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.dispatcher.services.is_stopping()
+    }
+}
+
+fn desk<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> bool + Send> {
+    Box::new(move |item| queue.try_send(Some(item)).is_ok())
+}
+
+/// Reads a session id: hexadecimal as in logs and the Stat, or decimal as below `/commands`.
+fn session_of(text: &str) -> Option<SessionId> {
+    let text = text.trim();
+    let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok().map(u64::cast_signed);
+    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(digits) => hexadecimal(digits),
+        None => text.parse().ok().or_else(|| hexadecimal(text)),
+    };
+    number.map(SessionId).filter(|session| *session != SessionId::NONE)
+}
+
+fn parse_session(text: &str) -> Result<SessionId, Refusal> {
+    session_of(text).ok_or_else(|| {
+        let text = shortened(text, 40);
+        Refusal(400, format!("{text:?} is no session id: one looks like 0x100000a2b3c0001."))
+    })
+}
+
+/// Returns the beginning of a client's text.
+pub fn shortened(text: &str, most_characters: usize) -> String {
+    match text.char_indices().nth(most_characters) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// Returns the elements of a JSON array, and none for any other value.
+fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_ids_are_read_as_all_tools_print_them() {
+        for (text, expected) in [
+            ("0x100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
+            (" 0X100000A2B3C0001\r\n", Some(0x0100_000a_2b3c_0001)),
+            ("100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
+            ("72057594037927937", Some(0x0100_0000_0000_0001)),
+            ("0xff00000000000001", Some(-0x00ff_ffff_ffff_ffff)),
+            ("-72057594037927935", Some(-0x00ff_ffff_ffff_ffff)),
+            ("0x0", None),
+            ("", None),
+            ("0x", None),
+            ("/lock", None),
+            ("0x10000000000000000", None),
+        ] {
+            assert_eq!(session_of(text), expected.map(SessionId), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,417 @@
+//! Closes a client's connection, or ends its session, at an operator's order.
+//!
+//! To close the session at once would hand a lock to the next contender while its holder still
+//! works. So the members first close the connection and bar the session, which the client sees as
+//! it would see a failure of the network. When it must have noticed ([`Notice`]), one member resumes
+//! the session over a socket pair and closes it as a client would. That needs nothing new of the
+//! leader, which may run ZooKeeper.
+//!
+//! Nothing of this is stored. If the member that took the order stops, the bars lapse and the
+//! session goes on.
+
+use super::own::identity_texts;
+use super::survey::{Answer, Survey};
+use super::{OnCall, Refusal, elements, parse_session, session_of};
+use crate::operator::loopback::{self, ChangeError};
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::closer;
+use oxkeeper_store::session_notes::{Fact, Note};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Mutex, OnceLock};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// Bound on the sessions that a member is ending.
+const MOST_ENDINGS: usize = 32;
+/// Interval at which the bars are renewed.
+const ROUND: Duration = Duration::from_millis(250);
+/// How long a bar lasts without renewal.
+const BAR_MS: u64 = 20_000;
+/// An ending is given up when it has taken so much longer than two session timeouts.
+const PATIENCE_MS: u64 = 30_000;
+
+/// What an operator wants.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    Disconnect,
+    End,
+    /// Ends the session without waiting until its client has noticed.
+    EndNow,
+}
+
+/// Who gives an order.
+pub struct Operator<'a> {
+    pub ids: &'a [Identity],
+    pub address: IpAddr,
+    /// [`SessionId::NONE`] over HTTP.
+    pub session: SessionId,
+}
+
+impl Operator<'_> {
+    fn name(&self) -> String {
+        let address = self.address.to_canonical();
+        match identity_texts(self.ids) {
+            names if names.is_empty() => address.to_string(),
+            names => format!("{} from {address}", names.join(",")),
+        }
+    }
+}
+
+/// Decides when the client of a barred session can no longer believe that it is connected.
+#[derive(Clone, Copy)]
+struct Notice {
+    timeout_ms: u64,
+    /// Since then no member that answers has had a connection of the session.
+    since_ms: u64,
+    /// Whether the client has tried to resume the session since, and so has noticed.
+    has_returned: bool,
+    /// Whether all members have answered every time since.
+    is_whole: bool,
+}
+
+impl Notice {
+    fn begin(now_ms: u64, timeout_ms: u64) -> Self {
+        Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
+    }
+
+    /// Takes in the answers of a round, which ended at `now_ms`.
+    fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
+        let any = |test: fn(&Value) -> bool| answers.iter().any(|answer| test(&answer.told));
+        if any(|told| told["count"] != 0) {
+            // An attempt in the same round may have come before this connection was made.
+            let timeouts = answers.iter().filter_map(|answer| answer.told["timeout_ms"].as_u64());
+            *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
+        } else {
+            self.has_returned |= any(|told| told["has_returned"] == true);
+        }
+        self.is_whole &= is_whole;
+    }
+
+    /// Returns when the session may end, by the times of `docs/locks.md`. A client that has noticed
+    /// gets a quarter of its timeout to stop its work. One that the close has not reached gives up
+    /// by itself after two thirds. One whose member is cut off has given up when that member's
+    /// lease has run out.
+    fn end_ms(&self) -> u64 {
+        self.since_ms
+            + match (self.has_returned, self.is_whole) {
+                (true, _) => self.timeout_ms.div_ceil(4),
+                (false, true) => (self.timeout_ms * 2).div_ceil(3),
+                (false, false) => self.timeout_ms,
+            }
+    }
+}
+
+#[derive(Clone)]
+struct Ending {
+    notice: Notice,
+    by: String,
+    give_up_ms: u64,
+}
+
+/// The sessions that this member is ending.
+#[derive(Default)]
+pub struct Endings {
+    pending: Mutex<BTreeMap<SessionId, Ending>>,
+    thread: OnceLock<Thread>,
+}
+
+impl Endings {
+    pub fn connect(&self, thread: Thread) {
+        let _ = self.thread.set(thread);
+    }
+
+    pub fn contains(&self, session: SessionId) -> bool {
+        unpoisoned(self.pending.lock()).contains_key(&session)
+    }
+}
+
+/// Returns the refusal for a session that nobody knows.
+pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
+    let doubt =
+        if survey.is_whole() { "" } else { " It may be local to a member that does not answer." };
+    Refusal(404, format!("There is no session {session}: it has ended, or never existed.{doubt}"))
+}
+
+/// Returns the answer to an order: the connections that it has closed.
+fn report(answers: &[Answer], survey: &Survey<'_>) -> Value {
+    let closed = answers.iter().flat_map(|answer| {
+        elements(&answer.told["closed"]).iter().map(|client| answer.marked(client))
+    });
+    json!({
+        "closed": closed.collect::<Vec<_>>(),
+        "closed_count": answers.iter().filter_map(|one| one.told["count"].as_u64()).sum::<u64>(),
+        "missing": survey.missing(),
+    })
+}
+
+fn bar_question(session: SessionId) -> Value {
+    json!({"ask": "disconnect", "session": session.to_string(), "bar_ms": BAR_MS})
+}
+
+impl OnCall {
+    /// Carries out an order for a session or, to disconnect, for an address. `admission` is the
+    /// outcome of the checks of the caller's port. Each attempt is audited.
+    ///
+    /// # Errors
+    /// Orders are off, the caller lacks ADMIN on `/`, or there is no such client.
+    pub fn order(
+        &self,
+        operator: &Operator<'_>,
+        admission: Result<(), Refusal>,
+        order: Order,
+        target: &str,
+    ) -> Result<Value, Refusal> {
+        let services = &self.dispatcher.services;
+        let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
+            if !services.config.operator.ends_sessions {
+                let text = "This is off: oxkeeper.endSession.enabled=true in zoo.cfg allows it.";
+                return Err(Refusal::new(403, text));
+            }
+            if session_of(target) == Some(operator.session) {
+                return Err(Refusal::new(400, "That is your own session: use close."));
+            }
+            match order {
+                Order::Disconnect => self.disconnect(operator, target),
+                Order::End | Order::EndNow => self.end(operator, parse_session(target)?, order),
+            }
+        });
+        if let Some(audit) = &services.audit {
+            let name = if order == Order::Disconnect { "disconnect" } else { "endSession" };
+            // Only what has been understood is quoted, so that no caller can forge a field.
+            let target = match (address_of(target), session_of(target)) {
+                (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
+                (Some((host, None)), _) => host.to_string(),
+                (None, session) => session.map(|id| id.to_string()).unwrap_or_default(),
+            };
+            let operation = format!("{name}\ttarget={target}");
+            audit.operation(operator.ids, operator.address, &operation, outcome.is_ok());
+        }
+        outcome
+    }
+
+    fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Value, Refusal> {
+        let (address, session) = (address_of(target), session_of(target));
+        if address.is_none() && session.is_none() {
+            let text = "Name a session (0x100000a2b3c0001), a connection (10.0.0.7:53306), or the \
+                        address of a host (10.0.0.7).";
+            return Err(Refusal::new(400, text));
+        }
+        let mut survey = Survey::new(self);
+        let answers = survey.ask(&json!({
+            "ask": "disconnect",
+            "session": session.map(|session| session.to_string()),
+            "host": address.map(|(host, _)| host.to_string()),
+            "port": address.and_then(|(_, port)| port),
+            "except": (operator.session != SessionId::NONE).then_some(operator.session.0),
+        }));
+        let (report, target) = (report(&answers, &survey), target.trim());
+        if report["closed_count"] == 0 {
+            let which = if survey.is_whole() { "No member" } else { "No member that answers" };
+            return Err(Refusal(404, format!("{which} has a connection of {target}.")));
+        }
+        info!(
+            "Closed {} connections of {target}, as {} asked",
+            report["closed_count"],
+            operator.name()
+        );
+        Ok(report)
+    }
+
+    fn end(
+        &self,
+        operator: &Operator<'_>,
+        session: SessionId,
+        order: Order,
+    ) -> Result<Value, Refusal> {
+        if !self.dispatcher.services.status.get().is_serving() {
+            return Err(Refusal::new(503, "This member has no leader: ask another one."));
+        }
+        if unpoisoned(self.endings.pending.lock()).len() >= MOST_ENDINGS {
+            return Err(Refusal(429, format!("{MOST_ENDINGS} sessions are being ended: wait.")));
+        }
+        let (mut survey, by) = (Survey::new(self), operator.name());
+        let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
+        let answers = survey.ask(&match timeout_ms {
+            Some(_) => bar_question(session),
+            None => json!({"ask": "disconnect", "session": session.to_string()}),
+        });
+        let mut report = report(&answers, &survey);
+        let is_home = |answer: &&Answer| answer.told["is_local"] == true;
+        let within_ms = match (timeout_ms, answers.iter().find(is_home)) {
+            (None, None) => return Err(unknown(session, &survey)),
+            // A local session has no ephemerals, and so no lock.
+            (None, Some(home)) => self.finish(&mut survey, Some(home), session, &by).map(|()| 0),
+            (Some(_), _) if order == Order::EndNow => {
+                self.finish(&mut survey, closing_member(&answers), session, &by).map(|()| 0)
+            }
+            (Some(timeout_ms), _) => {
+                let now_ms = clock::now_ms();
+                let mut notice = Notice::begin(now_ms, timeout_ms.unsigned_abs().into());
+                notice.hear(now_ms, &answers, survey.is_whole());
+                info!("Session {session} is disconnected and will be ended, as {by} asked");
+                let give_up_ms = now_ms + 2 * notice.timeout_ms + PATIENCE_MS;
+                let ending = Ending { notice, by, give_up_ms };
+                unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
+                self.endings.thread.get().into_iter().for_each(Thread::unpark);
+                Ok(notice.timeout_ms)
+            }
+        };
+        let within_ms = within_ms.map_err(|cause| {
+            Refusal(503, format!("Session {session} could not be ended: {cause}."))
+        })?;
+        report["session"] = session.to_string().into();
+        report["has_ended"] = (within_ms == 0).into();
+        report["within_ms"] = within_ms.into();
+        report["is_told_first"] = (within_ms > 0 && !survey.has_silent_member()).into();
+        Ok(report)
+    }
+
+    /// Has a member close the session.
+    fn finish(
+        &self,
+        survey: &mut Survey<'_>,
+        member: Option<&Answer>,
+        session: SessionId,
+        by: &str,
+    ) -> Result<(), String> {
+        let member = member.ok_or("no member that answers serves clients")?.member;
+        let question = json!({"ask": "close", "session": session.to_string()});
+        let answer = survey.ask_one(member, &question).ok_or("its member does not answer")?;
+        answer.told["error"].as_str().map_or(Ok(()), |error| Err(error.to_owned()))?;
+        self.note_end(session, by);
+        Ok(())
+    }
+
+    fn note_end(&self, session: SessionId, by: &str) {
+        let services = &self.dispatcher.services;
+        let fact = Fact::Ended { by: by.into() };
+        services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
+        info!("Session {session} has ended, as {by} asked");
+    }
+
+    /// Renews the bars of a session, and closes it if it is time. Returns whether that is all.
+    fn advance(&self, session: SessionId, ending: &mut Ending) -> bool {
+        let is_serving = self.dispatcher.services.status.get().is_serving();
+        if is_serving && self.dispatcher.tree().session_timeout_ms(session).is_none() {
+            self.note_end(session, &ending.by);
+            return true;
+        }
+        let (mut survey, begun_ms) = (Survey::new(self), clock::now_ms());
+        let answers = survey.ask(&bar_question(session));
+        ending.notice.hear(clock::now_ms(), &answers, survey.is_whole());
+        // The answers say nothing about the time after the round began.
+        let outcome = match begun_ms >= ending.notice.end_ms() {
+            true => self.finish(&mut survey, closing_member(&answers), session, &ending.by),
+            false => Err("its client keeps finding a member".to_owned()),
+        };
+        match outcome {
+            Err(cause) if begun_ms >= ending.give_up_ms => {
+                warn!("Session {session} goes on, although {} asked to end it: {cause}", ending.by);
+                true
+            }
+            outcome => outcome.is_ok(),
+        }
+    }
+}
+
+/// Chooses the member that closes a global session: this one, unless it leaves clients to others.
+fn closing_member(answers: &[Answer]) -> Option<&Answer> {
+    answers.iter().find(|answer| answer.told["takes_clients"] == true)
+}
+
+/// Reads `HOST:PORT` or `HOST`, also with the slash that ZooKeeper prints before an address.
+fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
+    let text = text.trim().trim_start_matches('/');
+    let (host, port) = match text.parse::<SocketAddr>() {
+        Ok(address) => (address.ip(), Some(address.port())),
+        Err(_) => (text.trim_matches(['[', ']']).parse::<IpAddr>().ok()?, None),
+    };
+    Some((host.to_canonical(), port))
+}
+
+/// Resumes a session on this member, and closes it.
+pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
+    let schemes = &on_call.dispatcher.services.schemes;
+    // Where clients have to log in, this one has to look as if it had.
+    let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
+    let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
+    let password = schemes.session_password(session);
+    loopback::close_session(&on_call.tasks, identities, session, &password).map_err(|error| {
+        match error {
+            ChangeError::Refused(code) => {
+                format!("the leader has refused it with error {}", code.0)
+            }
+            ChangeError::Unreachable(error) => error.to_string(),
+        }
+    })
+}
+
+/// Advances the endings until the server stops and this thread is unparked.
+pub fn run(on_call: &OnCall) {
+    let pending = || unpoisoned(on_call.endings.pending.lock());
+    while !on_call.is_stopping() {
+        let endings = pending().clone();
+        if endings.is_empty() {
+            thread::park();
+            continue;
+        }
+        for (session, mut ending) in endings.into_iter().filter(|_| !on_call.is_stopping()) {
+            match on_call.advance(session, &mut ending) {
+                true => pending().remove(&session),
+                false => pending().insert(session, ending),
+            };
+        }
+        thread::park_timeout(ROUND);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_ends_only_when_its_client_must_have_noticed() {
+        let closed = |timeout_ms| json!({"count": 1, "timeout_ms": timeout_ms});
+        let (quiet, returned) = (json!({"count": 0}), json!({"count": 0, "has_returned": true}));
+        let both = json!({"count": 1, "has_returned": true});
+        // A round each second: the answer of one member, and whether all have answered.
+        for (rounds, end_ms) in [
+            (vec![(closed(12_000), true), (returned.clone(), true)], 3000),
+            (vec![(closed(12_000), true), (quiet.clone(), true)], 8000),
+            (vec![(closed(12_000), false), (quiet.clone(), true)], 12_000),
+            (vec![(closed(12_000), false), (returned.clone(), false)], 3000),
+            (vec![(closed(30_000), true)], 20_000),
+            (vec![(closed(3000), true)], 8000),
+            (vec![(quiet, true), (returned, true), (both, true)], 2000 + 8000),
+        ] {
+            let mut notice = Notice::begin(0, 12_000);
+            for ((told, is_whole), second) in rounds.iter().zip(0..) {
+                let answers = [Answer { member: None, told: told.clone() }];
+                notice.hear(second * 1000, &answers, *is_whole);
+            }
+            assert_eq!(notice.end_ms(), end_ms, "{rounds:?}");
+        }
+    }
+
+    #[test]
+    fn addresses_are_read_as_all_tools_print_them() {
+        for (text, expected) in [
+            ("10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),
+            ("/10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),
+            ("10.0.0.7", Some(("10.0.0.7", None))),
+            ("/[0:0:0:0:0:0:0:1]:5", Some(("::1", Some(5)))),
+            ("[::ffff:10.0.0.7]", Some(("10.0.0.7", None))),
+            ("app.example.org", None),
+            ("0x100000a2b3c0001", None),
+        ] {
+            let expected = expected.map(|(host, port)| (host.parse().expect("an address"), port));
+            assert_eq!(address_of(text), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Lets one search at a time run, with a rest after each, so that no number of callers can take
+//! more than a third of a processor.
+
+use super::Refusal;
+use crate::system::locks::unpoisoned;
+use rustix::time::{ClockId, clock_gettime};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// A rest is so many times as long as the work before it.
+const REST_FACTOR: u32 = 2;
+/// Bound on the callers at a gate. Each occupies a thread, and the AdminServer has few.
+const MOST_CALLERS: usize = 4;
+/// A caller who would have to wait longer is refused.
+const LONGEST_WAIT: Duration = Duration::from_secs(8);
+/// Interval at which a waiting caller looks whether the server stops.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+pub struct Gate {
+    /// The clock that measures the work.
+    clock: ClockId,
+    callers: AtomicUsize,
+    /// When the rest ends. It is locked during the work.
+    opens_at: Mutex<Instant>,
+}
+
+impl Gate {
+    /// For work that waits for other members, which costs nothing.
+    pub fn of_processor_time() -> Self {
+        Self::new(ClockId::ThreadCPUTime)
+    }
+
+    /// For work that reads the disk of the transaction log, whose time counts, too.
+    pub fn of_elapsed_time() -> Self {
+        Self::new(ClockId::Monotonic)
+    }
+
+    fn new(clock: ClockId) -> Self {
+        Self { clock, callers: AtomicUsize::new(0), opens_at: Mutex::new(Instant::now()) }
+    }
+
+    /// Does the work when it is its turn.
+    ///
+    /// # Errors
+    /// Too many callers wait, the wait would be too long, or the work fails.
+    pub fn pass<T>(
+        &self,
+        is_stopping: impl Fn() -> bool,
+        work: impl FnOnce() -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let latest = Instant::now() + LONGEST_WAIT;
+        let has_room = self.callers.fetch_add(1, Ordering::Relaxed) < MOST_CALLERS;
+        let opens_at = has_room.then(|| unpoisoned(self.opens_at.lock()));
+        let outcome = match opens_at.filter(|opens_at| **opens_at <= latest) {
+            Some(mut opens_at) => {
+                while Instant::now() < *opens_at && !is_stopping() {
+                    let left = opens_at.saturating_duration_since(Instant::now());
+                    std::thread::sleep(left.min(LOOK_INTERVAL));
+                }
+                let begun = self.read_clock();
+                let outcome = work();
+                *opens_at = Instant::now() + self.read_clock().saturating_sub(begun) * REST_FACTOR;
+                outcome
+            }
+            None => Err(Refusal::new(429, "Other searches are running: try again in a moment.")),
+        };
+        self.callers.fetch_sub(1, Ordering::Relaxed);
+        outcome
+    }
+
+    fn read_clock(&self) -> Duration {
+        Duration::try_from(clock_gettime(self.clock)).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_earns_a_rest_and_a_crowd_is_refused() {
+        let gate = Gate::of_elapsed_time();
+        let status = || gate.pass(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
+        let work = || {
+            let begun = Instant::now();
+            std::thread::sleep(Duration::from_millis(2));
+            Ok((Instant::now(), begun.elapsed()))
+        };
+        let (ended, lasted) = gate.pass(|| false, work).expect("admitted");
+        assert!(*unpoisoned(gate.opens_at.lock()) >= ended + lasted * REST_FACTOR);
+        gate.callers.store(MOST_CALLERS, Ordering::Relaxed);
+        assert_eq!(status(), 429);
+        gate.callers.fetch_sub(1, Ordering::Relaxed);
+        assert_eq!(status(), 200);
+        *unpoisoned(gate.opens_at.lock()) = Instant::now() + 100 * LONGEST_WAIT;
+        assert_eq!(status(), 429);
+    }
+}

@@ -1,0 +1,100 @@
+//! Puts questions to all members, this one included, and remembers which have not answered.
+
+use super::{OnCall, own};
+use crate::peers::questions::Missing;
+use oxkeeper_zab::Sid;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// A series of questions. A member that has left one unanswered gets no further one.
+pub struct Survey<'a> {
+    on_call: &'a OnCall,
+    /// The number of this member; `None` on a standalone server.
+    me: Option<Sid>,
+    others: BTreeMap<Sid, Option<Missing>>,
+}
+
+/// What a member has answered.
+pub struct Answer {
+    /// `None` on a standalone server.
+    pub member: Option<Sid>,
+    pub told: Value,
+}
+
+impl Answer {
+    /// Returns a client of this answer, marked with the number of its member.
+    pub fn marked(&self, client: &Value) -> Value {
+        let mut client = client.clone();
+        if let Some(fields) = client.as_object_mut() {
+            fields.insert("member".to_owned(), json!(self.member.map(|member| member.0)));
+        }
+        client
+    }
+}
+
+impl<'a> Survey<'a> {
+    pub fn new(on_call: &'a OnCall) -> Self {
+        if on_call.members.is_none() {
+            return Self { on_call, me: None, others: BTreeMap::new() };
+        }
+        let core = on_call.dispatcher.core();
+        let me = core.peer().me();
+        let others = core.peer().config().members.keys().filter(|sid| **sid != me);
+        Self { on_call, me: Some(me), others: others.map(|sid| (*sid, None)).collect() }
+    }
+
+    /// Returns the answers of the members that give one. The first is this member's.
+    pub fn ask(&mut self, question: &Value) -> Vec<Answer> {
+        let present = self.others.iter().filter(|(_, missing)| missing.is_none());
+        let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
+        let mut answers = self.ask_one(self.me, question).into_iter().collect::<Vec<_>>();
+        answers.extend(self.ask_others(&present, question));
+        answers
+    }
+
+    pub fn ask_one(&mut self, member: Option<Sid>, question: &Value) -> Option<Answer> {
+        match member.filter(|_| member != self.me) {
+            Some(other) => self.ask_others(&[other], question).pop(),
+            None => Some(Answer { member, told: own::answer(self.on_call, question) }),
+        }
+    }
+
+    fn ask_others(&mut self, others: &[Sid], question: &Value) -> Vec<Answer> {
+        let Some(members) = &self.on_call.members else { return Vec::new() };
+        let outcomes =
+            members.ask(others, question.to_string().into(), || self.on_call.is_stopping());
+        let mut answers = Vec::new();
+        for (member, outcome) in others.iter().zip(outcomes) {
+            // A member answers `null` to a question that its release does not know.
+            let read = |text: Vec<u8>| serde_json::from_slice(&text).ok().filter(Value::is_object);
+            match outcome.and_then(|text| read(text).ok_or(Missing::Silent)) {
+                Ok(told) => answers.push(Answer { member: Some(*member), told }),
+                Err(missing) => drop(self.others.insert(*member, Some(missing))),
+            }
+        }
+        answers
+    }
+
+    /// Returns whether every member has answered every question.
+    pub fn is_whole(&self) -> bool {
+        self.others.values().all(Option::is_none)
+    }
+
+    /// Returns whether a member runs, but takes no part. A client may connect there at any time.
+    pub fn has_silent_member(&self) -> bool {
+        self.others.values().any(|missing| *missing == Some(Missing::Silent))
+    }
+
+    /// Lists the members that have not answered, each with the cause.
+    pub fn missing(&self) -> Value {
+        let entry = |(member, missing): (&Sid, &Option<Missing>)| {
+            let cause = match (*missing)? {
+                Missing::Unreachable => "it is down, or its election port cannot be reached",
+                Missing::Silent => "it runs ZooKeeper or an earlier Oxkeeper, or it is stalled",
+                Missing::Busy => "it is too busy",
+            };
+            Some(json!({"member": member.0, "cause": cause}))
+        };
+        self.others.iter().filter_map(entry).collect()
+    }
+}

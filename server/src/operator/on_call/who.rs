@@ -1,0 +1,256 @@
+//! Who holds a lock, who waits for it, and who watches it.
+//!
+//! The owners come from this member's tree, and the members add their connections. The caller
+//! learns what the port for clients would tell it: the children with READ, and a child's owner with
+//! READ or ADMIN on the child. The address and identities of another client need ADMIN on the znode
+//! that was asked for, and on the one that the client owns or watches.
+
+use super::own::MOST_WATCHERS;
+use super::survey::{Answer, Survey};
+use super::{OnCall, Refusal, elements, session_of, shortened};
+use crate::peers::questions::PART_BYTES;
+use oxkeeper_auth::{Identity, Permissions};
+use oxkeeper_proto::lock_order::{Roles, rank, sequence_number};
+use oxkeeper_proto::{SessionId, path, perms};
+use oxkeeper_tree::{Node, OwnerKind};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::{Duration, Instant};
+
+/// Bound on the listed ephemerals.
+const MOST_LISTED: usize = 2000;
+/// With these bounds a question to the other members fits into one part.
+const LONGEST_PATH_BYTES: usize = 4096;
+const LONGEST_NAME_BYTES: usize = 1024;
+/// What a session and the punctuation take in a question, beside a child's name.
+const ENTRY_BYTES: usize = 24;
+/// Limit for the pass over the children, which is enough for some millions.
+const SEARCH_TIME: Duration = Duration::from_secs(4);
+
+/// An ephemeral znode, or a child with a sequence number that may be one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Owned {
+    rank: (u64, i64),
+    /// Empty for the znode that was asked for.
+    name: String,
+    /// The owner and the time of creation; `None` if the caller may not see the Stat.
+    stat: Option<(SessionId, i64)>,
+    is_admin: bool,
+}
+
+/// What the tree says about a znode.
+struct Lock {
+    /// In the order of their sequence numbers.
+    owned: Vec<Owned>,
+    count: usize,
+    is_admin: bool,
+}
+
+/// The caller of one search.
+struct Caller<'a> {
+    on_call: &'a OnCall,
+    ids: &'a [Identity],
+    session: SessionId,
+    /// Many children share one long ACL.
+    permissions: Permissions,
+}
+
+pub fn child_path(parent: &str, name: &str) -> String {
+    match name {
+        "" => parent.to_owned(),
+        _ => format!("{}/{name}", parent.trim_end_matches('/')),
+    }
+}
+
+impl OnCall {
+    /// Answers for a caller with these identities, and with this session if it has one.
+    ///
+    /// # Errors
+    /// The znode does not exist, the caller may not read it, or too many others ask.
+    pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Value, Refusal> {
+        if path.len() > LONGEST_PATH_BYTES {
+            let text = format!("who takes paths of up to {LONGEST_PATH_BYTES} bytes.");
+            return Err(Refusal(400, text));
+        }
+        path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
+        let mut caller = Caller { on_call: self, ids, session, permissions: Default::default() };
+        self.gate.pass(|| self.is_stopping(), || caller.who(path))
+    }
+}
+
+impl Caller<'_> {
+    fn permits(&mut self, node: &Node<'_>, permission: i32) -> bool {
+        let schemes = &self.on_call.dispatcher.services.schemes;
+        self.permissions.permits(schemes, node.acl(), permission, self.ids)
+    }
+
+    fn owned(&mut self, node: &Node<'_>, name: &str) -> Option<Owned> {
+        let is_admin = self.permits(node, perms::ADMIN);
+        let stat = node.stat();
+        let (czxid, stat) = match node.owner_kind() {
+            // Leaving it out could make a waiter look like the holder.
+            _ if !is_admin && !self.permits(node, perms::READ) => {
+                (sequence_number(name).map(|_| 0)?, None)
+            }
+            OwnerKind::Ephemeral(owner) => (stat.czxid, Some((owner, stat.ctime))),
+            OwnerKind::Void | OwnerKind::Container | OwnerKind::Ttl(_) => return None,
+        };
+        let (rank, name) = (rank(name, czxid), shortened(name, LONGEST_NAME_BYTES));
+        Some(Owned { rank, name, stat, is_admin })
+    }
+
+    /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
+    fn read_lock(&mut self, path: &str) -> Result<Lock, Refusal> {
+        let (dispatcher, begun) = (&self.on_call.dispatcher, Instant::now());
+        let (mut first, mut count, mut is_admin) = (BinaryHeap::new(), 0, false);
+        for part in 0.. {
+            let tree = dispatcher.tree();
+            let node = tree.get(path).ok_or(Refusal::new(404, "There is no such znode."))?;
+            if !self.permits(&node, perms::READ) {
+                return Err(Refusal::new(403, "The ACL of this znode does not let you read it."));
+            }
+            is_admin = self.permits(&node, perms::ADMIN);
+            let mut keep = |owned| {
+                count += 1;
+                first.push(owned);
+                if first.len() > MOST_LISTED {
+                    first.pop();
+                }
+            };
+            if part == 0 {
+                self.owned(&node, "").into_iter().for_each(&mut keep);
+            }
+            let Some(names) = node.children_in_part(part) else { break };
+            for name in names {
+                let child = tree.get(&child_path(path, name));
+                child.and_then(|child| self.owned(&child, name)).into_iter().for_each(&mut keep);
+            }
+            drop(tree);
+            dispatcher.let_others_in();
+            if begun.elapsed() > SEARCH_TIME || self.on_call.is_stopping() {
+                return Err(Refusal::new(503, "This znode has too many children to search them."));
+            }
+        }
+        Ok(Lock { owned: first.into_sorted_vec(), count, is_admin })
+    }
+
+    fn who(&mut self, path: &str) -> Result<Value, Refusal> {
+        let lock = self.read_lock(path)?;
+        let now_ms = self.on_call.dispatcher.services.now().wall_ms;
+        let mut survey = Survey::new(self.on_call);
+        let (mut owners, mut watchers, mut watch_count) = (BTreeMap::new(), Vec::new(), 0);
+        let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
+        for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
+            let sessions = batch.iter().filter_map(|owned| Some(owned.stat?.0.0));
+            let children: Vec<&Owned> = batch
+                .iter()
+                .filter(|owned| !owned.name.is_empty() && owned.stat.is_some())
+                .collect();
+            let answers = survey.ask(&json!({
+                "ask": "lock",
+                "path": path,
+                "itself": number == 0,
+                "sessions": sessions.collect::<Vec<_>>(),
+                "names": children.iter().map(|owned| &owned.name).collect::<Vec<_>>(),
+            }));
+            for answer in &answers {
+                for owner in elements(&answer.told["owners"]) {
+                    // A member may still have the connection that a client has left.
+                    let age = |client: &Value| client["connected_ms"].as_u64();
+                    if let Some(session) = owner["session"].as_str().and_then(session_of)
+                        && owners.get(&session).is_none_or(|known| age(owner) < age(known))
+                    {
+                        owners.insert(session, answer.marked(owner));
+                    }
+                }
+                watch_count += answer.told["watch_count"].as_u64().unwrap_or(0);
+                for told in elements(&answer.told["watchers"]) {
+                    match self.watcher(answer, told, path, &lock, &children) {
+                        Some(watcher) if watchers.len() < 2 * MOST_WATCHERS => {
+                            watchers.push(watcher)
+                        }
+                        Some(_) => {}
+                        None => may_see_all = false,
+                    }
+                }
+            }
+        }
+        watchers.sort_by_cached_key(|(place, row)| (*place, row["session"].to_string()));
+        let mut roles = Roles::default();
+        let row = |owned: &Owned| {
+            let session = owned.stat.map(|(session, _)| session);
+            let client = session.and_then(|session| owners.get(&session)).unwrap_or(&Value::Null);
+            let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
+            let shown = |key: &str| if is_shown { &client[key] } else { &Value::Null };
+            json!({
+                "role": if owned.name.is_empty() { "holder" } else { roles.next(&owned.name) },
+                "path": child_path(path, &owned.name),
+                "sequence": sequence_number(&owned.name),
+                "session": session.map(|session| session.to_string()),
+                "age_ms": owned.stat.map(|(_, ctime)| (now_ms - ctime).max(0)),
+                "is_connected": match session {
+                    Some(_) if client.is_object() => Some(true),
+                    Some(_) => survey.is_whole().then_some(false),
+                    None => None,
+                },
+                "member": client["member"],
+                "address": shown("address"),
+                "identities": shown("identities"),
+                "connected_ms": shown("connected_ms"),
+            })
+        };
+        Ok(json!({
+            "path": path,
+            "ephemerals": lock.owned.iter().map(row).collect::<Vec<_>>(),
+            "ephemeral_count": lock.count,
+            "watchers": watchers.into_iter().map(|(_, row)| row).collect::<Vec<_>>(),
+            "watch_count": watch_count,
+            "may_see_all": may_see_all,
+            "missing": survey.missing(),
+        }))
+    }
+
+    /// Returns a watcher with its place in the list, unless the caller may not see it. Not even its
+    /// session is shown then: no request of a client reveals it, and an id is enough to take a
+    /// session over.
+    fn watcher(
+        &mut self,
+        answer: &Answer,
+        told: &Value,
+        path: &str,
+        lock: &Lock,
+        children: &[&Owned],
+    ) -> Option<(Option<(u64, i64)>, Value)> {
+        let (place, watched, is_admin) = match told["child"].as_u64() {
+            Some(at) => {
+                let child = children.get(at as usize)?;
+                (Some(child.rank), child_path(path, &child.name), child.is_admin)
+            }
+            None => {
+                let watched = path.get(..told["length"].as_u64()? as usize)?;
+                let tree = self.on_call.dispatcher.tree();
+                (None, watched.to_owned(), self.permits(&tree.get(watched)?, perms::ADMIN))
+            }
+        };
+        let mut row = answer.marked(&told["client"]);
+        let is_own = row["session"].as_str().and_then(session_of) == Some(self.session);
+        let fields = row.as_object_mut().filter(|_| is_own || (is_admin && lock.is_admin))?;
+        fields.insert("path".to_owned(), watched.into());
+        fields.insert("kind".to_owned(), told["kind"].clone());
+        Some((place, row))
+    }
+}
+
+/// Splits the ephemerals into as many questions as they need, and at least one.
+fn batches<'a>(owned: &'a [Owned], path: &str) -> Vec<&'a [Owned]> {
+    let (mut batches, mut first, mut bytes) = (Vec::new(), 0, path.len());
+    for (at, entry) in owned.iter().enumerate() {
+        bytes += entry.name.len() + ENTRY_BYTES;
+        if bytes > PART_BYTES {
+            batches.push(&owned[first..at]);
+            (first, bytes) = (at, path.len() + entry.name.len() + ENTRY_BYTES);
+        }
+    }
+    batches.push(&owned[first..]);
+    batches
+}
