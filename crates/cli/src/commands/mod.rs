@@ -4,13 +4,16 @@
 mod acl;
 mod configuration;
 mod export_file;
+mod inquiry;
 mod json_objects;
 mod quota;
 mod read;
 mod sequences;
+mod stopping;
 mod subtree;
 mod walk;
 mod watch;
+mod who;
 mod write;
 
 use crate::console::Console;
@@ -502,6 +505,25 @@ pub const JAVA: &[Command] = &[
 
 /// Commands that Java's zkCli does not have.
 pub const OURS: &[Command] = &[
+    command(
+        "disconnect",
+        "Close the connections of a session or an address, on any member",
+        "session|address[:port]",
+        &[],
+        Arity::Exactly(2),
+        stopping::disconnect,
+    ),
+    Command {
+        explains_options: true,
+        ..command(
+            "endsession",
+            "End another session, after its client has noticed the loss of its connection",
+            "[-f] session",
+            &[flag("f", "End it at once, although the client may still rely on its locks")],
+            Arity::Exactly(2),
+            stopping::end_session,
+        )
+    },
     Command {
         explains_options: true,
         ..command(
@@ -559,6 +581,14 @@ pub const OURS: &[Command] = &[
             watch::watch,
         )
     },
+    command(
+        "who",
+        "Show who holds a lock or another ephemeral znode, who waits for it and who watches it",
+        "path",
+        &[],
+        Arity::Exactly(2),
+        who::who,
+    ),
 ];
 
 /// Returns the command with this name.

@@ -1,0 +1,210 @@
+//! `who`: the holder of a lock, those who wait for it, and those who watch it.
+
+use super::inquiry::{self, cell, elements, span, table};
+use super::{Arguments, Context};
+use crate::failure::{CallError, Failure};
+use crate::path;
+use oxkeeper_driver::client::{Operation, reply, wire_text};
+use oxkeeper_proto::lock_order::{Roles, rank, sequence_number};
+use oxkeeper_proto::records::Stat;
+use oxkeeper_proto::{ErrorCode, SessionId};
+use serde_json::{Value, json};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Number of requests in flight.
+const WINDOW: usize = 128;
+
+pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+    let (session, path) = (context.session, arguments.operand(1));
+    let chroot = session.call(path, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
+    let chroot = crate::text::data(&chroot).into_owned();
+    // A member that lags would name an earlier holder. Without a leader this fails, and what the
+    // member knows is the best that there is.
+    session.sync(path)?;
+    let whole =
+        if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
+    let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
+    let mut answer = match inquiry::send(context, &json!({"ask": "who", "path": whole}))? {
+        Some(answer) if answer["status"] == 404 => return Err(refused(ErrorCode::NO_NODE)),
+        Some(answer) if answer["status"] == 403 => return Err(refused(ErrorCode::NO_AUTH)),
+        Some(answer) => without_chroot(inquiry::granted(answer)?, &chroot),
+        None => from_tree(context, path)?,
+    };
+    // The id of a session begins with the number of the member that has opened it.
+    for row in answer["ephemerals"].as_array_mut().into_iter().flatten() {
+        let digits = row["session"].as_str().and_then(|id| id.strip_prefix("0x"));
+        let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+        if let (Some(id), Some(fields)) = (id, row.as_object_mut()) {
+            fields.insert("opened_on".to_owned(), SessionId(id.cast_signed()).server_id().into());
+        }
+    }
+    context.say(|| lines(&answer).join("\n"), || answer.clone());
+    Ok(())
+}
+
+/// Makes the paths of an answer those of the client. A watch above the chroot shows as one on `/`.
+fn without_chroot(mut answer: Value, chroot: &str) -> Value {
+    let cut = |object: &mut Value| {
+        if let Some(Value::String(path)) = object.get_mut("path") {
+            let below = path.strip_prefix(chroot).filter(|below| below.starts_with('/'));
+            *path = below.unwrap_or("/").to_owned();
+        }
+    };
+    cut(&mut answer);
+    for key in ["ephemerals", "watchers"] {
+        answer[key].as_array_mut().into_iter().flatten().for_each(cut);
+    }
+    answer
+}
+
+/// Finds with ordinary reads what they can tell: the owners, but not their connections.
+fn from_tree(context: &Context<'_>, path: &str) -> Result<Value, Failure> {
+    let session = context.session;
+    let (names, stat) = session.call(path, |zk| zk.children(path, false))?;
+    // A Stat is `None` if the ACL hides it.
+    let mut owned: Vec<(&str, Option<Stat>)> = vec![("", Some(stat))];
+    for names in names.chunks(WINDOW) {
+        let send = |name: &String| {
+            let child = path::child(path, name);
+            session.send(&Operation::Exists { path: &wire_text(&child), watch: None }, path)
+        };
+        let asked = names.iter().map(send).collect::<Result<Vec<_>, _>>()?;
+        for (name, pending) in names.iter().zip(asked) {
+            match pending.wait().map_err(session.at(path)) {
+                Ok(body) => owned.push((name, reply::stat(&body).ok())),
+                Err(error) if error.is(ErrorCode::NO_AUTH) => owned.push((name, None)),
+                Err(error) if error.is(ErrorCode::NO_NODE) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+    owned.retain(|(name, stat)| match stat {
+        Some(stat) => stat.ephemeral_owner != 0,
+        None => sequence_number(name).is_some(),
+    });
+    owned.sort_by_key(|(name, stat)| rank(name, stat.as_ref().map_or(0, |stat| stat.czxid)));
+    let now_ms =
+        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+    let mut roles = Roles::default();
+    let row = |(name, stat): &(&str, Option<Stat>)| {
+        json!({
+            "role": if name.is_empty() { "holder" } else { roles.next(name) },
+            "path": if name.is_empty() { path.to_owned() } else { path::child(path, name) },
+            "sequence": sequence_number(name),
+            "session": stat.as_ref().map(|stat| SessionId(stat.ephemeral_owner).to_string()),
+            "age_ms": stat.as_ref().map(|stat| (now_ms - stat.ctime).max(0)),
+            "is_connected": null, "member": null, "address": null, "identities": null,
+            "connected_ms": null,
+        })
+    };
+    Ok(json!({
+        "path": path,
+        "ephemerals": owned.iter().map(row).collect::<Vec<_>>(),
+        "ephemeral_count": owned.len(),
+        "watchers": [], "watch_count": null, "may_see_all": null, "missing": [],
+    }))
+}
+
+fn lines(answer: &Value) -> Vec<String> {
+    let path = cell(&answer["path"]);
+    let (ephemerals, watchers) = (elements(&answer["ephemerals"]), elements(&answer["watchers"]));
+    let parent = format!("{}/", path.trim_end_matches('/'));
+    let name = |row: &Value| {
+        let whole = cell(&row["path"]);
+        whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(&whole).to_owned()
+    };
+    let owner = |row: &Value| {
+        let (member, address) = match (row["is_connected"].as_bool(), row["opened_on"].as_u64()) {
+            (Some(false), _) => ("-".to_owned(), "disconnected".to_owned()),
+            (None, Some(first)) => (format!("{first}?"), "-".to_owned()),
+            _ => (cell(&row["member"]), cell(&row["address"])),
+        };
+        let [role, session, identity] =
+            ["role", "session", "identities"].map(|key| cell(&row[key]));
+        [role, session, address, identity, member, span(&row["age_ms"]), name(row)]
+    };
+    let watcher = |row: &Value| {
+        let [kind, session, address, identity, member] =
+            ["kind", "session", "address", "identities", "member"].map(|key| cell(&row[key]));
+        [kind, session, address, identity, member, span(&row["connected_ms"]), name(row)]
+    };
+    let mut lines = match ephemerals {
+        [] => vec![format!("Nobody holds {path}: neither it nor a child of it is ephemeral.")],
+        _ => table(
+            ["ROLE", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "AGE", "ZNODE"],
+            ephemerals.iter().map(owner),
+        ),
+    };
+    let unlisted = |key: &str, listed: &[Value]| {
+        answer[key].as_u64().map(|count| count.saturating_sub(listed.len() as u64))
+    };
+    if let Some(more @ 1..) = unlisted("ephemeral_count", ephemerals) {
+        lines.push(format!("Ephemerals behind these: {more}."));
+    }
+    if !watchers.is_empty() {
+        lines.push(String::new());
+        let titles = ["WATCH", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED", "ZNODE"];
+        lines.extend(table(titles, watchers.iter().map(watcher)));
+    }
+    match unlisted("watch_count", watchers) {
+        None => lines.push(
+            "This server runs ZooKeeper or an earlier Oxkeeper, which tells neither addresses nor \
+             watchers. Ask a member that runs this Oxkeeper, or look for the session in `cons`."
+                .to_owned(),
+        ),
+        Some(0) if watchers.is_empty() => lines.push("No watches were found.".to_owned()),
+        Some(0) => {}
+        Some(more) => lines.push(format!("Watches that are not listed: {more}.")),
+    }
+    if answer["may_see_all"] == false {
+        lines.push(
+            "Addresses, identities and watchers are shown only with the permission ADMIN on these \
+             znodes: log in."
+                .to_owned(),
+        );
+    }
+    lines.extend(inquiry::missing_members(answer));
+    if ephemerals.iter().any(|row| row["is_connected"].is_null() && row["opened_on"].is_u64()) {
+        lines.push(
+            "A member with ? has opened the session. The client may have moved since.".into(),
+        );
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partial_answer_says_what_it_lacks_and_text_stays_text() {
+        let answer = json!({
+            "path": "/app/l",
+            "ephemerals": [
+                {"role": "holder", "path": "/app/l/目-1", "session": "0x1", "age_ms": 61_000,
+                 "is_connected": true, "member": 1, "address": "10.0.0.7:5",
+                 "identities": ["digest:a\n\u{1b}[2J"]},
+                {"role": "waiter", "path": "/app/l/b-2", "session": "0x2", "age_ms": 90_000_000,
+                 "opened_on": 3},
+            ],
+            "ephemeral_count": 5,
+            "watchers": [{"kind": "recursive", "path": "/", "session": "0x4", "member": 2,
+                          "address": "[::1]:6", "identities": [], "connected_ms": 999}],
+            "watch_count": 2,
+            "missing": [{"member": 3, "cause": "it is down"}],
+        });
+        let expected = r"ROLE    SESSION  ADDRESS     IDENTITY                 MEMBER  AGE    ZNODE
+holder  0x1      10.0.0.7:5  digest:a\u000a\u001b[2J  1       1m01s  目-1
+waiter  0x2      -           -                        3?      1d01h  b-2
+Ephemerals behind these: 3.
+
+WATCH      SESSION  ADDRESS  IDENTITY  MEMBER  CONNECTED  ZNODE
+recursive  0x4      [::1]:6  -         2       0s         /
+Watches that are not listed: 1.
+Member 3 does not answer, so its clients are unknown: it is down.
+A member with ? has opened the session. The client may have moved since.";
+        let answer = without_chroot(answer, "/app");
+        assert_eq!(answer["ephemerals"][1]["path"], "/l/b-2");
+        assert_eq!(lines(&answer).join("\n"), expected);
+    }
+}
