@@ -1,8 +1,8 @@
 //! Runs real clients (kazoo, Curator, the official clients for Java and C) in the background, which
 //! write, read and watch while the servers change, and print each reply, error and loss of the
 //! connection. Their programs are `clients/kazoo/swap.py`, `clients/curator/src/Swap.java`,
-//! `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and
-//! `clients/curator/src/Latches.java` hold locks instead, and print who has them.
+//! `clients/java/src/Events.java` and `c/events.c`. `clients/kazoo/locks.py` and Curator's
+//! `Latches.java` and `Mutexes.java` hold locks instead, and print who has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -95,6 +95,16 @@ impl BackgroundClient {
             .arg(timeout_ms.to_string())
             .arg(hosts(contenders))
             .args(holders.iter().map(ToString::to_string));
+        BackgroundClient::run("curator", command)
+    }
+
+    /// Contends for Curator's `InterProcessMutex` with a client of each of these servers.
+    ///
+    /// # Panics
+    /// If `cargo xtask prerequisites` has not been run.
+    pub fn curator_mutexes(addresses: &[SocketAddr]) -> BackgroundClient {
+        let mut command = java("curator", "curator/src/Mutexes.java");
+        command.arg("Mutexes").args(addresses.iter().map(ToString::to_string));
         BackgroundClient::run("curator", command)
     }
 

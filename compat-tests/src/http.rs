@@ -76,7 +76,11 @@ pub fn get_at(address: SocketAddr, target: &str) -> io::Result<Answer> {
     )?)
 }
 
-fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
+/// As [`exchange`], with any address.
+///
+/// # Errors
+/// As there.
+pub fn exchange_at(address: SocketAddr, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
     stream.set_read_timeout(Some(Duration::from_secs(20)))?;
     stream.write_all(bytes)?;

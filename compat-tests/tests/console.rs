@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
 use oxkeeper_compat_tests::small_disk::SmallDisk;
@@ -60,7 +61,9 @@ fn the_console_works_in_a_browser() {
     let port = free_port();
     // With the default limit, the long list of children would be a finding.
     let options = with_console(port).property("jute.maxbuffer", "4000000");
-    let server = Server::start(Subject::Oxkeeper, &options.line("oxkeeper.console.edit", "true"));
+    let options = options.line("oxkeeper.console.edit", "true");
+    let server =
+        Server::start(Subject::Oxkeeper, &options.line("oxkeeper.endSession.enabled", "true"));
     let mut client = Conversation::begin(server.address());
     client.connect("a");
     for path in
@@ -78,6 +81,9 @@ fn the_console_works_in_a_browser() {
         &request::set_acl("/users", &[acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=")], -1),
     );
     client.ask("a", &request::read(op::DATA, "/load", true));
+    client.ask("a", &request::create("/config", "name=orders\nworkers=4\n"));
+    client.ask("a", &request::set_data("/config", Some(b"name=orders\nworkers=<img src=x>\n"), -1));
+    client.ask("a", &request::delete("/config", -1));
     assert!(!client.is_lost());
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -85,6 +91,10 @@ fn the_console_works_in_a_browser() {
         scope.spawn(|| {
             let mut load = Conversation::begin(server.address());
             load.connect("load");
+            load.ask("load", &request::auth("digest", b"<img src=x>:password"));
+            load.ask("load", &request::create("/lock", ""));
+            load.ask("load", &request::create_flags("/lock/<b>-", 3));
+            load.ask("load", &request::read(op::DATA, "/big", true));
             while !done.load(Ordering::Relaxed) {
                 load.ask("load", &request::create("/load/x", "data"));
                 load.ask("load", &request::read(op::DATA, "/load/x", false));
@@ -99,13 +109,21 @@ fn the_console_works_in_a_browser() {
 
 #[test]
 fn the_console_says_what_an_ensemble_lacks() {
-    let mut ensemble =
-        Ensemble::new("console", &Plan::new(&[Subject::Oxkeeper; 3], &[]).with_admin());
+    let mut ensemble = Ensemble::new(
+        "console",
+        &Plan::new(&[Subject::Oxkeeper; 3], &[])
+            .with_admin()
+            .line("oxkeeper.endSession.enabled", "true"),
+    );
     ensemble.start_all();
     let leader = ensemble.wait_for_leader();
     let others: Vec<usize> =
         ensemble.voters().into_iter().filter(|member| *member != leader).collect();
     let address = format!("http://{}:8080", ensemble.address(leader).ip());
+    let mut client = Conversation::begin(ensemble.address(others[1]));
+    client.connect_with("a", &Connect { timeout_ms: 60_000, ..Connect::default() });
+    client.ask("a", &request::auth("digest", b"elsewhere:password"));
+    client.ask("a", &request::create_flags("/held", 1));
     ensemble.kill(others[0]);
     look("missing", &address);
     ensemble.kill(others[1]);

@@ -4,13 +4,16 @@
 use std::fs;
 use std::process::Command;
 
+use oxkeeper_compat_tests::connection::Connect;
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
     workspace,
 };
-use oxkeeper_compat_tests::wire::{acl, op, request};
+use oxkeeper_compat_tests::tools;
+use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, request};
+use serde_json::{Value, json};
 
 /// Starts a server, and connects `owner`, who has logged in, and `stranger`.
 fn start(options: &Options) -> (Server, Conversation) {
@@ -164,7 +167,18 @@ fn the_console_demands_what_the_client_port_demands() {
         (enforced("x509").line("authProvider.x509", x509), 403, 403),
     ] {
         let mut server = Server::start(Subject::Oxkeeper, &options);
-        for route in ["node?path=/", "overview", "watches", "largest", "history", "log_level"] {
+        for route in [
+            "node?path=/",
+            "overview",
+            "watches",
+            "largest",
+            "history",
+            "log_level",
+            "clients",
+            "ensemble_clients",
+            "who?path=/",
+            "changes?path=/",
+        ] {
             let found = [&[][..], &[ALICE]]
                 .map(|fields| status(port, "GET", &format!("/api/{route}"), fields));
             assert_eq!(found, [of_stranger, of_alice], "{route}");
@@ -258,6 +272,181 @@ fn the_console_hides_what_acls_hide_and_edits_as_its_user() {
         -102
     );
     assert!(logged(&mut server, "znode=/vault/key")[0].contains("alice"));
+}
+
+/// Returns the status and the JSON of an answer.
+fn api(port: u16, method: &str, route: &str, fields: &[(&str, &str)]) -> (u16, Value) {
+    let answer = http::ask(port, method, &format!("/api/{route}"), fields, &[]).expect("an answer");
+    (answer.status, serde_json::from_slice(&answer.body).expect("JSON"))
+}
+
+/// Runs lines in the shell, and returns all that it prints.
+fn shell(server: &Server, lines: &str) -> String {
+    let mut command = Command::new(oxkeeper_program());
+    command.args(["cli", "-server", &server.address().to_string()]);
+    let outcome = tools::run(command, &server.directory, lines);
+    outcome.output + &outcome.errors
+}
+
+const LOGIN: &str = "addauth digest 'alice:wonder land'\n";
+
+#[test]
+fn addresses_and_identities_of_others_need_admin() {
+    let (options, port) = with_admin();
+    let (server, mut client) = start(&options);
+    let (readable, private) =
+        ([acl(31, "auth", ""), acl(1, "world", "anyone")], [acl(31, "auth", "")]);
+    client.ask("owner", &request::create_acl("/lock", &readable));
+    for acl in [&private[..], &readable] {
+        client.ask("owner", &request::create_as(op::CREATE, "/lock/x-", None, acl, 3));
+    }
+    client.ask("owner", &request::create("/open", ""));
+    client.ask("owner", &request::add_watch("/", 1));
+    client.ask("owner", &request::set_acl("/", &readable, -1));
+    create_private(&mut client, "/vault");
+
+    let (_, hidden) = api(port, "GET", "who?path=/lock", &[]);
+    let (first, second) = (&hidden["ephemerals"][0], &hidden["ephemerals"][1]);
+    assert_eq!((&first["role"], &first["session"]), (&json!("holder"), &Value::Null));
+    assert!(second["role"] == "waiter" && second["session"].is_string(), "{hidden}");
+    // The recursive watch is on `/`, so ADMIN on a znode below it is not enough.
+    for path in ["/lock", "/open"] {
+        let printed = shell(&server, &format!("who {path}\n"));
+        assert!(printed.contains("not listed: 1.") && printed.contains("ADMIN"), "{printed}");
+        assert!(!printed.contains("alice") && printed.matches("127.0.0.1:").count() == 1);
+    }
+    let printed = shell(&server, &format!("{LOGIN}who /lock\n"));
+    assert_eq!(printed.matches("digest:alice  ").count(), 3, "{printed}");
+    for (path, message) in [("/vault", "Insufficient permission"), ("/none", "does not exist")] {
+        assert!(shell(&server, &format!("who {path}\n")).contains(message), "{path}");
+    }
+    let session = format!("session?id={}", second["session"].as_str().expect("a session"));
+    for route in ["clients", "ensemble_clients", &session] {
+        let (status, shown) = api(port, "GET", route, &[ALICE]);
+        assert!(status == 200 && shown.to_string().contains("\"digest:alice\""), "{shown}");
+        assert_eq!(api(port, "GET", route, &[]).0, 403, "{route}");
+    }
+    for (route, expected) in
+        [("session?id=lock", 400), ("session?id=0x7", 404), ("who?path=a", 400)]
+    {
+        assert_eq!(api(port, "GET", route, &[ALICE]).0, expected, "{route}");
+    }
+}
+
+#[test]
+fn a_bad_inquiry_is_answered_and_the_connection_goes_on() {
+    let (_server, mut client) = start(&Options::usual());
+    let inquiry =
+        |text: &[u8]| Request::raw(107, "inquiry", Writer::new().raw(b"oxkeeper?").raw(text));
+    let exists = request::read(op::EXISTS, "/", false);
+    for (text, error) in [(&b"\xff{"[..], 0), (&[b'['; 16_000], 0), (&[b' '; 20_000], -8)] {
+        // Neither overtakes the other, also behind a write.
+        let requests = [inquiry(text), exists.clone(), request::set_data("/", None, -1)];
+        let replies = client.pipeline("stranger", &requests[..2]);
+        let errors: Vec<i32> = replies.iter().flatten().map(|reply| reply.header.error).collect();
+        assert_eq!(errors, [error, 0]);
+        let replies = client.pipeline("stranger", &[requests[2].clone(), inquiry(text)]);
+        assert_eq!(replies.iter().flatten().count(), 2);
+    }
+}
+
+#[test]
+fn old_data_needs_the_acl_of_its_time_and_todays() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options);
+    let (private, open) = ([acl(31, "auth", "")], [acl(31, "world", "anyone")]);
+    for request in [
+        request::create_as(op::CREATE, "/a", Some(b"old secret"), &private, 0),
+        request::set_data("/a", Some(b"one\n"), -1),
+        request::set_acl("/a", &open, -1),
+        request::set_data("/a", Some(b"two\n"), -1),
+        request::create("/b", "once open"),
+        request::create("/b/gone", "once open"),
+        request::delete("/b/gone", -1),
+        request::set_acl("/b", &private, -1),
+    ] {
+        assert_eq!(client.ask("owner", &request).expect("a reply").header.error, 0);
+    }
+    let (_, seen) = api(port, "GET", "changes?path=/a", &[]);
+    let changes = seen["changes"].as_array().expect("changes");
+    assert_eq!(changes[0]["difference"], json!(["-one", "+two"]));
+    assert!(changes.len() == 4 && !seen.to_string().contains("secret"), "{seen}");
+    for change in &changes[1..] {
+        assert!(change["is_hidden"] == true && change["session"].is_null(), "{change}");
+        assert!(change["address"].is_null() && change["size"].is_null(), "{change}");
+    }
+    // The notes on sessions are written in the background.
+    let seen = oxkeeper_testkit::Wait::USUAL.for_ok("the author", || {
+        let (_, seen) = api(port, "GET", "changes?path=/a", &[ALICE]);
+        if seen["changes"][3]["identities"] == json!(["digest:alice"]) {
+            Ok(seen)
+        } else {
+            Err(seen)
+        }
+    });
+    assert_eq!(seen["changes"][3]["after"]["data"], "old secret");
+    assert_eq!(seen["changes"][1]["acl_before"], json!(["digest:alice:x:cdrwa"]));
+    let older =
+        format!("changes?path=/a&until={}", seen["changes"][2]["zxid"].as_str().expect("a zxid"));
+    assert_eq!(api(port, "GET", &older, &[ALICE]).1["changes"][0], seen["changes"][2]);
+    for route in ["changes?path=/b", "changes?path=/b/gone"] {
+        assert_eq!(api(port, "GET", route, &[]).0, 403);
+        assert!(api(port, "GET", route, &[ALICE]).1.to_string().contains("once open"));
+    }
+    for route in ["changes?path=/a/", "changes?path=/a&until=yesterday"] {
+        assert_eq!(api(port, "GET", route, &[]).0, 400);
+    }
+}
+
+#[test]
+fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
+    let (options, port) = with_admin();
+    let (server, _) = start(&options);
+    assert!(shell(&server, "disconnect 127.0.0.1\n").contains("oxkeeper.endSession.enabled=true"));
+    assert_eq!(api(port, "POST", "end_session?session=0x1", &[ALICE]).0, 403);
+    drop(server);
+
+    let options = options.line("oxkeeper.endSession.enabled", "true");
+    let (mut server, mut client) =
+        start(&options.line("enforce.auth.enabled", "true").line("enforce.auth.schemes", "digest"));
+    client.ask(
+        "owner",
+        &request::set_acl("/", &[acl(16, "auth", ""), acl(15, "world", "anyone")], -1),
+    );
+    let victim = client.connect_with("victim", &Connect::default()).expect("a session").session;
+    let (victim, bob) = (format!("{victim:#x}"), ("Authorization", "digest bob:builder"));
+    let route = format!("end_session?session={victim}&now=true");
+    for (method, fields, expected) in [
+        ("GET", &[ALICE][..], 405),
+        ("POST", &[], 401),
+        ("POST", &[bob], 403),
+        ("POST", &[ALICE, ("Origin", "http://wiki.test")], 403),
+    ] {
+        assert_eq!(api(port, method, &route, fields).0, expected, "{fields:?}");
+    }
+    let printed = shell(&server, &format!("addauth digest bob:builder\nendsession -f {victim}\n"));
+    assert!(printed.contains("needs the permission ADMIN on /"), "{printed}");
+    for (line, message) in [
+        (format!("endsession -f {victim}"), "has ended."),
+        (format!("endsession {victim}"), "There is no session"),
+        ("endsession /lock".to_owned(), "is no session id"),
+        ("disconnect 127.0.0.1:1".to_owned(), "No member has a connection of 127.0.0.1:1."),
+        ("disconnect 'a\tresult=success'".to_owned(), "Name a session"),
+        // The caller's own connection stays, or it would get no answer.
+        ("disconnect 127.0.0.1".to_owned(), "digest:alice"),
+    ] {
+        let printed = shell(&server, &format!("{LOGIN}{line}\n"));
+        assert!(printed.contains(message), "{line}: {printed}");
+    }
+    let log = logged(&mut server, "target=").join("\n");
+    for text in [
+        format!("bob\tip=127.0.0.1\toperation=endSession\ttarget={victim}\tresult=failure"),
+        format!("\tip=127.0.0.1\toperation=endSession\ttarget={victim}\tresult=success"),
+        "operation=disconnect\ttarget=\tresult=failure".to_owned(),
+        "operation=disconnect\ttarget=127.0.0.1\tresult=success".to_owned(),
+    ] {
+        assert!(log.contains(&text), "{text}: {log}");
+    }
 }
 
 #[test]

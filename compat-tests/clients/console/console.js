@@ -57,7 +57,8 @@ async function alone([base]) {
   // Uses only the keyboard.
   await page.keyboard.press('2');
   await has('#connections', '127.0.0.1:');
-  await until(() => Number(document.querySelector('#connections tr:nth-child(2) td:nth-child(2)').textContent) > 0);
+  await page.select('#order', 'requests_per_s');
+  await until(() => parseFloat(document.querySelector('#connections tr:nth-child(2) td:nth-child(5)').textContent) > 0);
   await picture('clients-dark');
   await page.keyboard.press('3');
   await has('#watched', '/load');
@@ -146,12 +147,40 @@ async function alone([base]) {
   await page.goBack();
   await has('#range', '19 names have this part');
 
+  // From a lock to its holder, and on to what that client owns and watches.
+  await open(base, '#/tree/lock');
+  await page.click('#tab-who');
+  await has('#owners', 'digest:<img src=x>');
+  await picture('who');
+  await page.click('#owners a[href^="#/tree/"]');
+  await has('#owner', 'Ephemeral, owned by session 0x');
+  await page.click('#owner a');
+  await has('#ephemerals', '/lock/<b>-0000000000');
+  await has('#own-watches', '/big');
+  await has('#figures', 'digest:<img src=x>');
+  await picture('client');
+  const client = new URL(page.url()).hash;
+
+  // A deleted znode has its history, with differences.
+  await open(base, '#/tree/config?tab=history');
+  await has('#changes li:nth-child(1)', 'Deleted');
+  await has('#changes li:nth-child(2) del', 'workers=4');
+  await has('#changes li:nth-child(2) ins', 'workers=<img src=x>');
+  assert.strictEqual(await page.$$eval('main img, main b', found => found.length), 0);
+  await picture('history');
+
   // The page fits the width of a phone.
   await page.setViewport({ width: 375, height: 740, isMobile: true, hasTouch: true });
   for (const part of ['overview', 'clients', 'watches', 'busy', 'tree']) {
     await page.click('#to-' + part);
     await until(part => !document.getElementById(part).hidden, part);
     await picture('phone-' + part);
+  }
+  for (const [name, address, selector, wanted] of [['who', '#/tree/lock?tab=who', '#owners', 'holder'], ['client', client, '#ephemerals', '/lock'],
+    ['history', '#/tree/config?tab=history', '#changes', 'Created']]) {
+    await open(base, address);
+    await has(selector, wanted);
+    await picture('phone-' + name);
   }
 }
 
@@ -163,6 +192,22 @@ async function missing([base]) {
   await has('#members tr.bad', 'missing since');
   await has('#events', 'is missing');
   await picture('member-missing');
+
+  // The clients of the other member are there, and one of them can be stopped after a login.
+  await page.click('#to-clients');
+  await has('#connections', 'digest:elsewhere');
+  await has('#clients-missing', 'does not answer');
+  await picture('clients-of-ensemble');
+  await page.click('#connections a');
+  await has('#ephemerals', '/held');
+  await page.click('#account summary');
+  await page.type('#user', 'super');
+  await page.type('#password', 'secret');
+  await page.click('#log');
+  await page.waitForSelector('#end', { visible: true });
+  await page.click('#end');
+  await has('#client-state', 'ends when its client must have noticed');
+  await picture('ending');
 }
 
 // A member that has lost both others.
