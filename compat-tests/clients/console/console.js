@@ -15,7 +15,7 @@ let page;
 
 const until = (what, ...given) => page.waitForFunction(what, { timeout: 30000, polling: 100 }, ...given);
 const has = (selector, wanted) =>
-  until((selector, wanted) => document.querySelector(selector).textContent.includes(wanted), selector, wanted);
+  until((selector, wanted) => document.querySelector(selector)?.textContent.includes(wanted), selector, wanted);
 const text = selector => page.$eval(selector, found => found.textContent);
 const back = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
 
@@ -156,7 +156,7 @@ async function alone([base]) {
   await has('#owner', 'Ephemeral, owned by session 0x');
   await page.click('#owner a');
   await has('#ephemerals', '/lock/<b>-0000000000');
-  await has('#own-watches', '/big');
+  await has('#own-watches', '/load');
   await has('#figures', 'digest:<img src=x>');
   await picture('client');
   const client = new URL(page.url()).hash;
