@@ -118,7 +118,6 @@ impl ElectionLinks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_zab::notification::Doubt;
     use oxkeeper_zab::{Beat, Notification};
 
     #[test]
@@ -136,7 +135,7 @@ mod tests {
             assert!((0..HEAD_BYTES).all(|length| Letter::decode(&message[..length]).is_none()));
             let vote = Notification::decode(&message).expect("readable");
             assert_eq!((vote.state, vote.version, vote.config), (None, 0, None));
-            assert_eq!((Doubt::decode(&message), Beat::decode(&message)), (None, None));
+            assert_eq!(Beat::decode(&message), None);
         }
     }
 }
