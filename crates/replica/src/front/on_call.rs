@@ -79,7 +79,8 @@ impl Front {
     /// requests it is an ordinary one, whose reply keeps its place.
     #[cold]
     pub(super) fn is_inquiry(&self, slot: u32, body: &[u8]) -> bool {
-        body.starts_with(MARK) && self.on_call.desk.is_some() && self.is_answered(slot)
+        let is_first = self.connections[slot as usize].unanswered.len() == 0;
+        body.starts_with(MARK) && self.on_call.desk.is_some() && is_first
     }
 
     #[cold]
