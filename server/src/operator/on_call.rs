@@ -1,8 +1,8 @@
 //! Answers an operator's questions about clients for the whole ensemble, and stops clients.
 //!
 //! Each member knows only its own connections. The member that the operator has reached checks the
-//! permissions, asks the others ([`crate::peers::questions`]), and shows what the caller may see. So
-//! no credentials leave it.
+//! permissions, asks the others ([`crate::peers::questions`]), and shows what the caller may see.
+//! So no credentials leave it.
 //!
 //! | module | content |
 //! |---|---|

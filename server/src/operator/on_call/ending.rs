@@ -2,9 +2,9 @@
 //!
 //! To close the session at once would hand a lock to the next contender while its holder still
 //! works. So the members first close the connection and bar the session, which the client sees as
-//! it would see a failure of the network. When it must have noticed ([`Notice`]), one member resumes
-//! the session over a socket pair and closes it as a client would. That needs nothing new of the
-//! leader, which may run ZooKeeper.
+//! it would see a failure of the network. When it must have noticed ([`Notice`]), one member
+//! resumes the session over a socket pair and closes it as a client would. That needs nothing new
+//! of the leader, which may run ZooKeeper.
 //!
 //! Nothing of this is stored. If the member that took the order stops, the bars lapse and the
 //! session goes on.
