@@ -30,6 +30,8 @@ pub struct OperatorConfig {
     pub slow_request_ms: Option<u32>,
     /// oxkeeper.busyPaths.enabled.
     pub busy_paths: bool,
+    /// oxkeeper.endSession.enabled.
+    pub ends_sessions: bool,
 }
 
 impl OperatorConfig {

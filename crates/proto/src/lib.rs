@@ -6,9 +6,11 @@
 pub mod acl;
 pub mod code;
 pub mod collections;
+pub mod inquiry;
 pub mod java_string;
 pub mod jute;
 pub mod lineage;
+pub mod lock_order;
 pub mod mutant;
 pub mod op;
 pub mod path;

@@ -19,6 +19,7 @@ use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
 use crate::operator::admin::{AdminServer, Attached};
 use crate::operator::metrics_server::MetricsServer;
+use crate::operator::on_call::OnCall;
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
 use crate::system::clock;
@@ -143,6 +144,7 @@ impl OperatorPorts {
         snapshots: &SnapshotRequests,
         restore: &Arc<RestoreRequest>,
         tasks: &Tasks,
+        on_call: Arc<OnCall>,
     ) {
         if let Some(admin) = &self.admin {
             admin.attach(Attached::new(
@@ -150,6 +152,7 @@ impl OperatorPorts {
                 tasks.clone(),
                 snapshots.clone(),
                 restore.clone(),
+                on_call,
             ));
         }
         if let Some(metrics) = &self.metrics {
@@ -322,7 +325,8 @@ impl Opened {
         }
         let restore = Arc::new(RestoreRequest::new(signals.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
-        operators.attach(&dispatcher, &snapshots, &restore, &tasks);
+        let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call);
         start_reactors(&mut threads, &dispatcher, &tasks, polls, listeners, client_tls)?;
         if let Some(sockets) = sockets {
             start_peers(&mut threads, &dispatcher, sockets)?;

@@ -1,4 +1,4 @@
-//! Carries out a change from the console as a client of this server.
+//! Carries out a change from the console, or closes a session, as a client of this server.
 //!
 //! A reactor gets one end of a socket pair, with the address and the identities of the console's
 //! user. So the change is checked and audited like any other, and needs no port.
@@ -12,7 +12,7 @@ use oxkeeper_proto::records::{
     ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader,
     SetDataRequest,
 };
-use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, SessionId};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -58,6 +58,55 @@ pub fn change(
     path: &str,
     change: &Change<'_>,
 ) -> Result<(), ChangeError> {
+    let mut stream = connect(tasks, peer, identities, SessionId::NONE, &[0; 16])?
+        .ok_or_else(|| io::Error::other("the server gave no session"))?;
+    let path = Some(path.into());
+    let outcome = match change {
+        Change::Create { data, acl } => {
+            let record =
+                CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
+            request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
+        }
+        Change::Set { data, version } => {
+            let record = SetDataRequest { path, data: Some(data), version: *version };
+            request(&mut stream, 1, OpCode::SET_DATA, |out| record.write(out))
+        }
+        Change::Delete { version } => {
+            let record = DeleteRequest { path, version: *version };
+            request(&mut stream, 1, OpCode::DELETE, |out| record.write(out))
+        }
+    };
+    if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
+        // Otherwise the session would expire.
+        let _ = request(&mut stream, 2, OpCode::CLOSE_SESSION, |_| {});
+    }
+    outcome
+}
+
+/// Takes a session over and closes it, unless it has ended already.
+///
+/// # Errors
+/// As [`change`].
+pub fn close_session(
+    tasks: &Tasks,
+    identities: Vec<Identity>,
+    session: SessionId,
+    password: &[u8],
+) -> Result<(), ChangeError> {
+    match connect(tasks, ([127, 0, 0, 1], 0).into(), identities, session, password)? {
+        Some(mut stream) => request(&mut stream, 1, OpCode::CLOSE_SESSION, |_| {}),
+        None => Ok(()),
+    }
+}
+
+/// Opens or resumes a session. Returns `None` if the server denies it.
+fn connect(
+    tasks: &Tasks,
+    peer: SocketAddr,
+    identities: Vec<Identity>,
+    session: SessionId,
+    password: &[u8],
+) -> io::Result<Option<UnixStream>> {
     let (mut stream, served) = UnixStream::pair()?;
     served.set_nonblocking(true)?;
     let accepted = Accepted {
@@ -82,36 +131,13 @@ pub fn change(
         protocol_version: 0,
         last_zxid_seen: 0,
         time_out: 10_000,
-        session_id: 0,
-        passwd: Some(&[0; 16]),
+        session_id: session.0,
+        passwd: Some(password),
     };
     send(&mut stream, |out| hello.write(out))?;
     let welcome = receive(&mut stream)?;
     let welcome = ConnectResponse::read(&mut Reader::new(&welcome)).map_err(io::Error::other)?;
-    if welcome.session_id == 0 {
-        return Err(io::Error::other("the server gave no session").into());
-    }
-    let path = Some(path.into());
-    let outcome = match change {
-        Change::Create { data, acl } => {
-            let record =
-                CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
-            request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
-        }
-        Change::Set { data, version } => {
-            let record = SetDataRequest { path, data: Some(data), version: *version };
-            request(&mut stream, 1, OpCode::SET_DATA, |out| record.write(out))
-        }
-        Change::Delete { version } => {
-            let record = DeleteRequest { path, version: *version };
-            request(&mut stream, 1, OpCode::DELETE, |out| record.write(out))
-        }
-    };
-    if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
-        // Otherwise the session would expire.
-        let _ = request(&mut stream, 2, OpCode::CLOSE_SESSION, |_| {});
-    }
-    outcome
+    Ok((welcome.session_id != 0).then_some(stream))
 }
 
 fn request(

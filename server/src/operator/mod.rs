@@ -9,6 +9,7 @@ mod https;
 pub mod limits;
 mod loopback;
 pub mod metrics_server;
+pub mod on_call;
 mod ports;
 mod slices;
 mod views;

@@ -6,6 +6,7 @@
 //! there.
 
 use super::election_links::ElectionLinks;
+use super::questions::Questions;
 use super::{Host, WAKE};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
@@ -21,6 +22,7 @@ pub struct SharedElection {
     registry: Registry,
     /// Wakes the thread of [`Beats`].
     pub wakeup: Arc<Wakeup>,
+    pub questions: Questions,
 }
 
 impl SharedElection {
@@ -34,7 +36,8 @@ impl SharedElection {
         let poll = Poll::new()?;
         let (registry, wakeup) =
             (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
-        Ok((Arc::new(Self { links: Mutex::new(open(&registry, &wakeup)), registry, wakeup }), poll))
+        let links = Mutex::new(open(&registry, &wakeup));
+        Ok((Arc::new(Self { links, registry, wakeup, questions: Questions::default() }), poll))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, ElectionLinks> {
@@ -80,6 +83,7 @@ impl Beats {
             for beat in answers.chain(self.vitals.tick(now_ms)) {
                 links.send_beat(registry, &beat, now_ms);
             }
+            self.election.questions.hear(&mut links, registry, now_ms);
             let has_news = links.has_news();
             drop(links);
             if has_news {

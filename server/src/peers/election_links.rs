@@ -10,6 +10,8 @@
 //! beats between them. Nothing here blocks. Any program can connect to this port: a violation of
 //! the protocol ends its own connection, and the limits below bound the memory.
 
+pub(super) mod letters;
+
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
 use super::handshakes::{Finished, Handshakes, Port};
@@ -109,6 +111,8 @@ pub struct ElectionLinks {
     received: VecDeque<(Sid, Bytes)>,
     /// The beats of this turn, which bounds them.
     beats: Vec<(Sid, Beat)>,
+    /// The letters of this turn.
+    letters: Vec<(Sid, letters::Letter)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     failure: Option<ElectionFailure>,
@@ -207,6 +211,7 @@ impl ElectionLinks {
             next_anonymous: -1,
             received: VecDeque::new(),
             beats: Vec::new(),
+            letters: Vec::new(),
             changed: BTreeSet::new(),
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
@@ -735,6 +740,10 @@ impl ElectionLinks {
             rest = behind;
             if let Some(beat) = Beat::decode(message) {
                 self.beats.push((peer, beat));
+                continue;
+            }
+            if let Some(letter) = letters::Letter::decode(message) {
+                self.letters.push((peer, letter));
                 continue;
             }
             if self.received.len() >= MOST_RECEIVED {

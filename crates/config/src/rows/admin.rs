@@ -90,6 +90,14 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().shed_connections_enabled = v.bool())),
     }
 
+    /// Lets a user with the permission ADMIN on `/` close any connection and end any session of the
+    /// ensemble through this member: with `oxkeeper cli disconnect` and `endsession`, over HTTP and
+    /// in the console. (Oxkeeper only.)
+    "oxkeeper.endSession.enabled" => {
+        place: FileOrProperty, kind: StrictBool, default: "false",
+        status: Supported(Set(|c, v| c.operator.ends_sessions = v.bool())),
+    }
+
     /// Enables `POST /api/log_level`. (Oxkeeper only.)
     "oxkeeper.admin.logLevel.enabled" => {
         place: FileOrProperty, kind: StrictBool, default: "true", protects: WhenFalse,

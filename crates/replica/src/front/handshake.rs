@@ -168,6 +168,10 @@ impl Front {
             self.count_sent(context.slot);
             return Flow::Close;
         }
+        if self.is_barred(context, session) {
+            return Flow::Drop;
+        }
+        let connection = &mut self.connections[context.slot as usize];
         connection.stage = Stage::Opening;
         connection.session = session;
         self.submissions.push(Input::ReopenSession { connection: id, session, timeout_ms });

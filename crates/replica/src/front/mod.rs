@@ -26,6 +26,7 @@ mod leases;
 mod liveness;
 mod log_gate;
 mod long_frames;
+mod on_call;
 mod pace;
 mod replies;
 mod requests;
@@ -37,6 +38,7 @@ pub mod witness;
 pub use authentication::{Exchanges, LoginStep};
 pub use log_gate::{LeftOut, LogGate};
 pub use long_frames::LongFrame;
+pub use on_call::{Inquiry, closer};
 pub use pace::SLICE_US;
 pub use slow::{SlowRequest, Wait};
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
@@ -250,6 +252,7 @@ pub struct Front {
     /// Slower requests are noted, milliseconds.
     slow_above_ms: u64,
     gates: Gates,
+    on_call: on_call::OnCall,
     /// The parent of the node that was read last.
     near: RefCell<Near>,
 }
@@ -320,6 +323,7 @@ impl Front {
             gaps: Vec::new(),
             slow_above_ms: u64::MAX,
             gates: Gates::default(),
+            on_call: Default::default(),
             near: RefCell::default(),
         }
     }

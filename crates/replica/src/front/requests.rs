@@ -64,6 +64,9 @@ impl Front {
             return self.refuse_write(context, xid, Flow::Continue);
         }
         match op.kind() {
+            Some(OpKind::Read(ReadKind::WhoAmI)) if self.is_inquiry(slot, body) => {
+                self.inquire(context, xid, body)
+            }
             Some(OpKind::Read(op)) => {
                 self.touch_for(context);
                 self.read(context, ReadRequest { xid, op, body })
