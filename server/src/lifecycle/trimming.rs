@@ -30,7 +30,13 @@ pub struct Trimmer {
 
 impl Trimmer {
     pub fn new() -> Self {
-        Self { was_serving: false, next_look_ms: 0, peak_bytes: Some(0), shrinking: None, awaits_snapshot: false }
+        Self {
+            was_serving: false,
+            next_look_ms: 0,
+            peak_bytes: Some(0),
+            shrinking: None,
+            awaits_snapshot: false,
+        }
     }
 
     /// Takes a step if one is due. Returns whether another one follows at once.
@@ -53,7 +59,8 @@ impl Trimmer {
         };
         if self.awaits_snapshot && !has_view {
             self.awaits_snapshot = false;
-            (self.peak_bytes, self.next_look_ms) = (None, self.next_look_ms.max(now_ms + INTERVAL_MS));
+            (self.peak_bytes, self.next_look_ms) =
+                (None, self.next_look_ms.max(now_ms + INTERVAL_MS));
         }
         self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
         if now_ms >= self.next_look_ms {
