@@ -122,14 +122,14 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// Checks a peer's chain at a time in seconds since 1970.
+    /// Checks a peer's chain at a time in seconds since 1970. Returns the peer's certificate.
     pub fn check(
         &self,
         leaf: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: i64,
         (purpose, suits): Purpose,
-    ) -> Result<(), Error> {
+    ) -> Result<Decoded, Error> {
         if others.len() >= MOST_CERTIFICATES {
             return Err(Refusal::TooManyCertificates(MOST_CERTIFICATES).into());
         }
@@ -140,7 +140,7 @@ impl Trust {
                 return Err(CertificateError::Revoked.into());
             }
             entry.is_used.store(true, Ordering::Relaxed);
-            return Ok(());
+            return Ok(leaf);
         }
         let others: Vec<Decoded> = others.iter().filter_map(|der| Decoded::of_peer(der)).collect();
         let mut search = Search { trust: self, others: &others, now, steps: 0, refusal: None };
@@ -152,7 +152,7 @@ impl Trust {
         if !suits(usage) {
             return Err(Refusal::Purpose(purpose).into());
         }
-        if usage.signatures { Ok(()) } else { Err(Refusal::NoSignatures.into()) }
+        if usage.signatures { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
     }
 
     /// Whether the certificate is trusted by itself, whatever its dates.

@@ -3,7 +3,7 @@
 
 use crate::own::{OF_CLIENT, OF_SERVER};
 use crate::schemes;
-use crate::trust::Trust;
+use crate::trust::{Decoded, Trust};
 use oxkeeper_x509 as x509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -12,8 +12,15 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved,
     ProtocolVersion, SignatureScheme,
 };
+use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
+
+thread_local! {
+    /// The certificate that this thread has accepted last. Its peer's signature usually comes
+    /// next, and decoding it again would be a twentieth of the handshake.
+    static ACCEPTED: Cell<Option<Decoded>> = const { Cell::new(None) };
+}
 
 /// Checks clients and servers.
 pub(crate) struct Verifier {
@@ -34,8 +41,9 @@ fn verify_signature(
     leaf: &CertificateDer<'_>,
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let key = x509::Certificate::from_der(leaf).and_then(|leaf| leaf.key());
-    let key = key.ok_or(CertificateError::BadEncoding)?;
+    let known = ACCEPTED.take().filter(|known| known.fields.der() == &leaf[..]);
+    let leaf = known.map(|known| known.x509).or_else(|| x509::Certificate::from_der(leaf));
+    let key = leaf.and_then(|leaf| leaf.key()).ok_or(CertificateError::BadEncoding)?;
     let method = schemes::method(signed.scheme, key.kind(), version)
         .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     if key.verify(method, message, signed.signature()) {
@@ -60,7 +68,12 @@ impl ClientCertVerifier for Verifier {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.check(leaf, others, now.as_secs().cast_signed(), OF_CLIENT)?;
+        ACCEPTED.set(Some(self.trust.check(
+            leaf,
+            others,
+            now.as_secs().cast_signed(),
+            OF_CLIENT,
+        )?));
         Ok(ClientCertVerified::assertion())
     }
 
@@ -96,7 +109,12 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.check(leaf, others, now.as_secs().cast_signed(), OF_SERVER)?;
+        ACCEPTED.set(Some(self.trust.check(
+            leaf,
+            others,
+            now.as_secs().cast_signed(),
+            OF_SERVER,
+        )?));
         Ok(ServerCertVerified::assertion())
     }
 
