@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The pause after a write. In a storm of connections the notes of this time share one write, and
 /// the reactors need not wake the thread.
-const PAUSE: Duration = Duration::from_millis(2);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Turns what the fronts see into notes.
 pub struct NoteTaker(pub Arc<Queue>);
@@ -61,6 +61,6 @@ pub fn run(dispatcher: &Dispatcher) {
                 directory.join(names::SESSIONS).display()
             );
         }
-        std::thread::sleep(PAUSE);
+        services.session_notes.pause(PAUSE);
     }
 }

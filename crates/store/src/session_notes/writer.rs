@@ -57,7 +57,12 @@ impl Queue {
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
     }
 
-    /// Ends [`Queue::take`].
+    /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
+    pub fn pause(&self, time: std::time::Duration) {
+        drop(self.filled.wait_timeout_while(self.lock(), time, |waiting| !waiting.is_closed));
+    }
+
+    /// Ends [`Queue::take`] and [`Queue::pause`].
     pub fn close(&self) {
         self.lock().is_closed = true;
         self.filled.notify_one();
