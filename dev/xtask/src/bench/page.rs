@@ -95,7 +95,15 @@ fn with_part(page: &str, name: &str, printed: &str) -> Result<String, String> {
     let (conditions, tables): (Vec<&str>, Vec<&str>) =
         printed.lines().partition(|line| line.starts_with(CONDITIONS));
     let page = replace(page, name, tables.join("\n").trim())?;
-    if name == PARTS[0].0 { replace(&page, MACHINE, &conditions.join("\n")) } else { Ok(page) }
+    if name != PARTS[0].0 {
+        return Ok(page);
+    }
+    // The page belongs to the commit that has it, so it names none.
+    let conditions = conditions.join("\n");
+    let machine = conditions
+        .split_once(" at commit ")
+        .and_then(|(date, rest)| Some(format!("{date}: {}", rest.split_once(": ")?.1)));
+    replace(&page, MACHINE, machine.as_ref().unwrap_or(&conditions))
 }
 
 fn replace(page: &str, name: &str, text: &str) -> Result<String, String> {
