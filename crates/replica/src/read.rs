@@ -138,6 +138,7 @@ impl<'a> Reading<'a> {
         let _ = self.set_watches(op, &mut Reader::with_max_length(part, i32::MAX), out);
     }
 
+    #[inline(always)]
     fn answer(
         &mut self,
         op: ReadKind,

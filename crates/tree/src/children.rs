@@ -173,6 +173,13 @@ impl Chunk {
         &entry[4..4 + length(entry) as usize]
     }
 
+    /// Returns a name with its length, as a reply has it.
+    #[inline(always)]
+    fn entry(&self, at: usize) -> &[u8] {
+        let entry = &self.bytes[at..];
+        &entry[..4 + length(entry) as usize]
+    }
+
     /// Marks a name as removed. Returns whether the chunk should be compacted.
     fn remove(&mut self, at: usize) -> bool {
         let entry = &mut self.bytes[at..];
@@ -408,9 +415,18 @@ impl ChildNames {
 
     fn write_in_order(&self, keys: &[u64], out: &mut Vec<u8>) {
         for key in keys {
-            let name = self.name(*key as u32);
-            out.extend_from_slice(&(name.len() as u32).to_be_bytes());
-            out.extend_from_slice(name);
+            out.extend_from_slice(self.entry(*key as u32));
+        }
+    }
+
+    #[inline(always)]
+    fn entry(&self, at: u32) -> &[u8] {
+        match &self.names {
+            Names::One(chunk) => chunk.entry(at as usize),
+            Names::Many(many) if at & IS_SINGLE == 0 => {
+                many.chunks[(at >> CHUNK_BITS) as usize].entry(at as usize % CHUNK_BYTES)
+            }
+            Names::Many(many) => &many.singles[(at & !IS_SINGLE) as usize],
         }
     }
 

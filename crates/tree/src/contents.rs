@@ -335,7 +335,7 @@ impl Contents {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn get_mut(&mut self, at: u32) -> &mut [u8] {
         if at < ALLOCATED {
             let (page, start) = place(at);

@@ -44,7 +44,7 @@ fn shared_length(a: &[u8], b: &[u8]) -> usize {
 impl Tree {
     /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the
     /// same parent.
-    #[inline]
+    #[inline(always)]
     pub fn get_near(&self, path: &str, near: &mut Near) -> Option<Node<'_>> {
         self.find_near(path, near).map(|slot| self.node(slot))
     }

@@ -358,7 +358,7 @@ impl Tree {
         self.node(node.0)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn node(&self, slot: u32) -> Node<'_> {
         let record = self.slots.get(slot);
         Node { tree: self, record, slot, content: self.slots.content(record) }

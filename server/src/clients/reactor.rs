@@ -306,6 +306,7 @@ impl Reactor {
 
     /// Passes the writes of all connections to the core, and steps of logins that may block to
     /// their threads.
+    #[inline(always)]
     fn submit(&mut self, now: Now, front: &mut Front) {
         if !front.exchanges.blocking.is_empty() {
             for step in front.exchanges.blocking.drain(..) {
@@ -324,6 +325,7 @@ impl Reactor {
     }
 
     /// Divides the time of the core's checks among the connections that have caused them.
+    #[inline]
     fn count_time_of_writers(&mut self, front: &mut Front) {
         let (lap_us, mut before) = (self.stopwatch.lap(), 0);
         let all: u64 = self.writers.iter().map(|(_, bytes)| bytes).sum();

@@ -500,6 +500,7 @@ impl Core {
         self.refusals.log(now.mono_ms, session, reason, self.options.max_length);
     }
 
+    #[inline(always)]
     fn preparation<'a>(
         &'a mut self,
         now: Now,

@@ -358,7 +358,7 @@ impl Core {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
         if !self.zab.is_handing_over() {
             self.dispatch(now, tree, input);
@@ -376,7 +376,16 @@ impl Core {
         }
     }
 
+    /// Keeps writes out of the large function that takes every input.
+    #[inline(always)]
     fn dispatch(&mut self, now: Now, tree: &Tree, input: Input) {
+        match input {
+            Input::Write(write) => self.write_by_role(now, tree, write),
+            other => self.dispatch_any(now, tree, other),
+        }
+    }
+
+    fn dispatch_any(&mut self, now: Now, tree: &Tree, input: Input) {
         use oxkeeper_zab::Input as Zab;
         let at = now.mono_ms;
         match input {

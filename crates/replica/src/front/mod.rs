@@ -382,6 +382,7 @@ impl Front {
 
     /// Does the same as [`Front::frame`] for a frame that may have arrived earlier, and copies
     /// nothing large. The caller passes [`Front::gaps`] to [`Outlets::splice`] if there are any.
+    #[inline(always)]
     pub fn frame_with_gaps(
         &mut self,
         now: Now,

@@ -97,7 +97,7 @@ impl Front {
     }
 
     /// Keeps the session of a request alive. A delayed one has done that when it arrived.
-    #[inline]
+    #[inline(always)]
     fn touch_for(&mut self, context: &Context<'_>) {
         if context.wait != Wait::RateLimit {
             self.touch(context.now, context.slot);
@@ -106,6 +106,7 @@ impl Front {
 
     /// Answers a read, or parks it: behind an unanswered write, until there is memory for its
     /// reply, or to be answered in parts.
+    #[inline(always)]
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
         let ReadRequest { op, body, .. } = request;
         let unanswered = &self.connections[context.slot as usize].unanswered;
@@ -174,6 +175,7 @@ impl Front {
     }
 
     /// Answers a read from the tree.
+    #[inline(always)]
     fn answer(
         &mut self,
         context: &mut Context<'_>,
@@ -244,6 +246,7 @@ impl Front {
     }
 
     /// Submits a write to the core, together with the parked reads in front of it.
+    #[inline(always)]
     fn submit(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode, body: &[u8]) -> Flow {
         let (id, notes_slow) = (self.id(context.slot), self.notes_slow());
         let connection = &mut self.connections[context.slot as usize];

@@ -258,7 +258,7 @@ impl Front {
     }
 
     /// Counts an answered request and its latency.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count_answered(
         &mut self,
         slot: u32,

@@ -113,6 +113,7 @@ impl Reactor {
         self.note_for_review(now, slot);
     }
 
+    #[inline(always)]
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
         let outlet = &mut self.outputs.outlets[slot as usize];
