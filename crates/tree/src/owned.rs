@@ -4,6 +4,7 @@
 use crate::owners::OwnerKind;
 use crate::slots::NONE;
 use crate::tree::Tree;
+use oxkeeper_proto::java_string::is_ascii;
 use oxkeeper_proto::{SessionId, Write as _};
 
 /// A path of this length counts as one more node in the work of a search.
@@ -22,6 +23,10 @@ impl Search {
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
 
+fn joined(above: &str, name: &[u8]) -> String {
+    [above, std::str::from_utf8(name).expect("names are UTF-8")].concat()
+}
+
 impl Tree {
     /// Returns the number of a session's ephemeral nodes, and the length of their paths in bytes.
     pub fn ephemerals_of(&self, session: SessionId) -> (usize, usize) {
@@ -37,7 +42,7 @@ impl Tree {
     /// within a name. A blank prefix or "/" selects all.
     pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
         let mut paths = Vec::new();
-        self.visit_ephemerals(session, prefix, |path| paths.push(path.to_owned()));
+        self.visit_ephemerals(session, prefix, |above, name| paths.push(joined(above, name)));
         paths
     }
 
@@ -45,22 +50,37 @@ impl Tree {
     pub fn write_ephemerals(&self, session: SessionId, prefix: &str, out: &mut Vec<u8>) {
         let (start, mut count) = (out.len(), 0_i32);
         out.int(0);
-        self.visit_ephemerals(session, prefix, |path| {
-            out.ustring(Some(path));
+        self.visit_ephemerals(session, prefix, |above, name| {
+            if is_ascii(above.as_bytes()) && is_ascii(name) {
+                out.int((above.len() + name.len()) as i32);
+                out.extend_from_slice(above.as_bytes());
+                out.extend_from_slice(name);
+            } else {
+                out.ustring(Some(&joined(above, name)));
+            }
             count += 1;
         });
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
     }
 
-    fn visit_ephemerals(&self, session: SessionId, prefix: &str, mut visit: impl FnMut(&str)) {
+    /// `visit` gets the parent's path with a slash behind it, and the name.
+    fn visit_ephemerals(
+        &self,
+        session: SessionId,
+        prefix: &str,
+        mut visit: impl FnMut(&str, &[u8]),
+    ) {
         let Some(owner) = self.owners.of_session(session) else { return };
         // Like Java's `trim`, which removes control characters, too.
         let is_blank = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
         let prefix = if is_blank { "" } else { prefix };
         // Most ephemerals have the same parent as the one before, whose path is then reused.
-        let (mut path, mut parent, mut name_at) = (String::new(), NONE, 0);
+        let (mut path, mut parent) = (String::new(), NONE);
+        // The parent's names, and how a wanted one begins. `None` if the prefix excludes them all.
+        let mut wanted = None;
         for slot in owner.nodes.iter() {
-            let above = self.slots.get(slot).parent;
+            let record = self.slots.get(slot);
+            let above = record.parent;
             if above == NONE {
                 // Only a faulty snapshot gives the root an owner.
                 continue;
@@ -69,12 +89,16 @@ impl Tree {
                 path.clear();
                 self.append_path(above, &mut path);
                 path.push('/');
-                (parent, name_at) = (above, path.len());
+                parent = above;
+                let names = &self.slots.extra(above).expect("a parent has names").children;
+                let rest = path.starts_with(prefix).then_some("").or(prefix.strip_prefix(&path));
+                wanted = rest.map(|rest| (names, rest.as_bytes()));
             }
-            path.truncate(name_at);
-            path.push_str(std::str::from_utf8(self.slots.name(slot)).expect("names are UTF-8"));
-            if path.starts_with(prefix) {
-                visit(&path);
+            if let Some((names, rest)) = wanted {
+                let name = names.name(record.name);
+                if rest.is_empty() || name.starts_with(rest) {
+                    visit(&path, name);
+                }
             }
         }
     }

@@ -469,6 +469,29 @@ fn containers_and_ttl_nodes_become_due() {
 }
 
 #[test]
+fn a_prefix_of_ephemerals_may_end_anywhere() {
+    let mut tree = tree();
+    let parents = ["/p", "/p/ç", "/pq"];
+    let paths = ["/p/a", "/p/ab", "/p/ç/a", "/p/\u{1F600}", "/pq/a", "/x"];
+    for (path, zxid) in parents.iter().chain(&paths).zip(1..) {
+        let create = CreateTxn { ephemeral: paths.contains(path), ..new(path, b"", -1) };
+        apply_by(&mut tree, 7, zxid, Txn::Create(create));
+    }
+    for whole in paths.map(|path| format!("{path}/z")) {
+        for prefix in whole.char_indices().map(|(end, _)| &whole[..end]) {
+            let expected: Vec<_> = paths.into_iter().filter(|it| it.starts_with(prefix)).collect();
+            let mut found = tree.ephemerals_with_prefix(SessionId(7), prefix);
+            let (mut written, mut listed) = (Vec::new(), Vec::new());
+            tree.write_ephemerals(SessionId(7), prefix, &mut written);
+            listed.vector(Some(&found), |out, path| out.ustring(Some(path)));
+            assert_eq!(written, listed, "{prefix:?}");
+            found.sort();
+            assert_eq!(found, expected, "{prefix:?}");
+        }
+    }
+}
+
+#[test]
 fn sessions_and_their_ephemerals() {
     let mut tree = tree();
     let ephemeral = |path| Txn::Create(CreateTxn { ephemeral: true, ..new(path, b"", -1) });
