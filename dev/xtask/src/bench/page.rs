@@ -92,8 +92,9 @@ fn measure(root: &Path, target: &Path, name: &str, arguments: &str) -> Result<()
 
 /// Returns the page with what a part has printed.
 fn with_part(page: &str, name: &str, printed: &str) -> Result<String, String> {
+    let lines = printed.lines().filter(|line| !line.starts_with("installed below "));
     let (conditions, tables): (Vec<&str>, Vec<&str>) =
-        printed.lines().partition(|line| line.starts_with(CONDITIONS));
+        lines.partition(|line| line.starts_with(CONDITIONS));
     let page = replace(page, name, tables.join("\n").trim())?;
     if name != PARTS[0].0 {
         return Ok(page);
