@@ -282,8 +282,13 @@ fn a_deleteall_is_found_and_undone() {
     let listed = output(&server, "history --config zoo.cfg --diff --only /app");
     let difference = "    - v1\n    \\ no line end\n    + first\n    + \\u001b[2J\\u202e\n";
     assert!(listed.contains(difference) && listed.contains("known from zxid 0x1 "), "{listed}");
-    let changes = objects(&server, "--from DATA /app", "change");
-    let deleted = changes.iter().find(|change| change["multi"] == true).expect("the deleteall");
+    let deleteall = || {
+        let changes = objects(&server, "--from DATA /app", "change");
+        changes.into_iter().find(|change| change["multi"] == true).expect("the deleteall")
+    };
+    // No request waits for a note to be written.
+    server.wait_until("the note of the client", || !deleteall()["client"].is_null());
+    let deleted = deleteall();
     let (zxid, time) = (deleted["zxid"].as_str().unwrap(), deleted["time"].as_str().unwrap());
     assert!(deleted["client"].as_str().is_some_and(|client| client.starts_with("127.0.0.1:")));
     refusal(&server, &format!("history --from DATA --export --at {zxid} /app"), 1, "did not exist");
@@ -331,6 +336,9 @@ fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
         server.wait_until("the expiry", || story(&silent, from).contains("(expired: "));
         assert!(story(&silent, from).contains("/lock  (ephemeral, its session expired)"));
         assert!(story(&polite, from).contains("(closed by its client"));
+        if subject == Subject::Oxkeeper {
+            server.wait_until("the note of the login", || story(&polite, from).contains("(as "));
+        }
         let created = &objects(&server, "--config zoo.cfg --data /own", "change")[0];
         assert_eq!(
             (&created["data"], &created["acl"][0]["id"]),
