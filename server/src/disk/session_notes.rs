@@ -6,6 +6,7 @@ use crate::system::clock;
 use log::warn;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::is_closer;
 use oxkeeper_replica::front::witness::{Sighting, Witness};
 use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
 use oxkeeper_store::{RealDisk, names};
@@ -24,7 +25,7 @@ impl Witness for NoteTaker {
     fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]) {
         // The server ends a session for an operator over a connection of its own, which is not the
         // session's client.
-        if identities.iter().any(|identity| &*identity.scheme == "operator") {
+        if identities.iter().any(is_closer) {
             return;
         }
         let address = SocketAddr::new(peer.ip().to_canonical(), peer.port());

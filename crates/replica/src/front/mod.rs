@@ -38,7 +38,7 @@ pub mod witness;
 pub use authentication::{Exchanges, LoginStep};
 pub use log_gate::{LeftOut, LogGate};
 pub use long_frames::LongFrame;
-pub use on_call::{Inquiry, closer};
+pub use on_call::{Inquiry, closer, is_closer};
 pub use pace::SLICE_US;
 pub use slow::{SlowRequest, Wait};
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
@@ -519,20 +519,6 @@ impl Front {
                 stats: c.stats.clone(),
             })
         })
-    }
-
-    /// Has the connections of the chosen sessions closed in the reactor's next turn, and returns
-    /// their number. The sessions go on.
-    pub fn close_some(&self, is_chosen: impl Fn(SessionId) -> bool) -> usize {
-        let mut inbox = self.shared.inbox.lock().expect("no holder of an inbox panics");
-        let before = inbox.items.len();
-        for (slot, connection) in (0..).zip(&self.connections) {
-            let is_open = !matches!(connection.stage, Stage::Free | Stage::Closing);
-            if is_open && connection.session != SessionId::NONE && is_chosen(connection.session) {
-                inbox.items.push(crate::inbox::Item::Close { connection: self.id(slot) });
-            }
-        }
-        inbox.items.len() - before
     }
 
     /// Notes that a connection has come by the port for TLS.

@@ -19,6 +19,11 @@ pub fn closer() -> Identity {
     Identity::new(CLOSER_SCHEME, "")
 }
 
+/// Returns whether this is the identity of [`closer`].
+pub fn is_closer(identity: &Identity) -> bool {
+    &*identity.scheme == CLOSER_SCHEME
+}
+
 /// An inquiry that waits for its answer.
 pub struct Inquiry {
     /// Connection of the caller.
@@ -139,7 +144,7 @@ impl Front {
         let connection = &self.connections[context.slot as usize];
         let is_barred = bar.until_ms > context.now.mono_ms
             && context.tree.session_timeout_ms(session).is_some()
-            && connection.identities.iter().all(|identity| &*identity.scheme != CLOSER_SCHEME);
+            && !connection.identities.iter().any(is_closer);
         bar.has_returned |= is_barred;
         is_barred
     }
