@@ -81,8 +81,8 @@ def main():
     load = os.getloadavg()[0] / os.cpu_count()
     text = "\n".join(lines) + (
         f"\n\nOurs takes 1/{ratios[0]:.0f} of Java's time by the clock and 1/{ratios[1]:.0f} of its CPU time (medians of the ratios of "
-        f"{given.rounds} rounds;\nexpected: a fiftieth). While it ran, {load:.1f} threads a core wanted to run"
-        f"{', so the times themselves are too long' if load > 1.5 else ''}.\n"
+        f"{given.rounds} rounds;\nexpected: a fiftieth). The load average was {load:.1f} for each core"
+        f"{', so the absolute times may be too long' if load > 1.5 else ''}.\n"
     )
     print(text)
 
