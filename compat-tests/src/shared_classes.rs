@@ -1,5 +1,5 @@
 //! Archives of the classes that a Java server loads, for the JVM's class data sharing. With one, a
-//! start takes a third less processor time, and the tests start hundreds of servers.
+//! start takes a third less processor time, and the tests start hundreds of servers and tools.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,13 +10,16 @@ use crate::subject::{Options, Server, Subject, TemporaryDirectory, jars, target_
 
 const RECORD: &str = "-XX:DumpLoadedClassList=";
 
-/// Returns the JVM's options for a server. The archive is made when it is first needed. A JVM for
-/// which it does not fit starts without it.
+/// Returns the JVM's options for a server.
 pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
+    let is_recording = server.environment.iter().any(|(_, value)| value.starts_with(RECORD));
+    if is_recording { Vec::new() } else { vec![option(subject)] }
+}
+
+/// Returns the JVM's option for the archive, which is made when it is first needed. The class path
+/// has to begin with the release's jars; otherwise the JVM starts without the archive.
+pub(crate) fn option(subject: Subject) -> String {
     static ARCHIVES: [OnceLock<PathBuf>; 2] = [OnceLock::new(), OnceLock::new()];
-    if server.environment.iter().any(|(_, value)| value.starts_with(RECORD)) {
-        return Vec::new();
-    }
     let archive = ARCHIVES[usize::from(subject == Subject::Java38)].get_or_init(|| {
         let archive = target_directory().join(format!("compat-java/{subject}.jsa"));
         if !archive.exists() {
@@ -24,7 +27,7 @@ pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
         }
         archive
     });
-    vec![format!("-XX:SharedArchiveFile={}", archive.display())]
+    format!("-XX:SharedArchiveFile={}", archive.display())
 }
 
 fn make(subject: Subject, archive: &Path) {

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use crate::shared_classes;
 use crate::subject::{Subject, class_path, oxkeeper_program};
 
 /// Exit code and output of a tool.
@@ -13,6 +14,15 @@ pub struct Outcome {
     pub code: Option<i32>,
     pub output: String,
     pub errors: String,
+}
+
+/// Returns a JVM that is tuned for a short life, and for the classes of this release. The caller
+/// adds the class path, which should begin with [`class_path`].
+pub fn short_lived_java(subject: Subject) -> Command {
+    let mut command = Command::new("java");
+    command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]);
+    command.arg(shared_classes::option(subject));
+    command
 }
 
 /// Runs a main class of Java 3.9.6 (`server.SnapshotFormatter`), or our replacement for it.
@@ -26,14 +36,8 @@ pub fn run_class(
     let mut command = match subject {
         Subject::Oxkeeper => Command::new(oxkeeper_program()),
         _ => {
-            let mut command = Command::new("java");
-            command.args([
-                "-XX:TieredStopAtLevel=1",
-                "-XX:+UseSerialGC",
-                "-Xshare:auto",
-                "-cp",
-                &class_path(subject),
-            ]);
+            let mut command = short_lived_java(subject);
+            command.args(["-cp", &class_path(subject)]);
             command
         }
     };

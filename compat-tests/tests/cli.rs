@@ -21,6 +21,7 @@ use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, free_port, oxkeeper_program,
     workspace,
 };
+use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 
 /// Time limit of a program.
@@ -72,16 +73,10 @@ fn classes() -> &'static Path {
 }
 
 fn java(class: &str) -> Command {
-    let mut command = Command::new("java");
-    command.args([
-        "-Xmx256m",
-        "-XX:+UseSerialGC",
-        "-XX:TieredStopAtLevel=1",
-        "-XX:-UsePerfData",
-        "-Dfile.encoding=UTF-8",
-    ]);
+    let mut command = short_lived_java(Subject::Java39);
+    command.args(["-Xmx256m", "-Dfile.encoding=UTF-8"]);
     command.arg(format!("-Dlogback.configurationFile={}", sources().join("logback.xml").display()));
-    command.arg("-cp").arg(format!("{}:{}", classes().display(), class_path(Subject::Java39)));
+    command.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), classes().display()));
     command.arg(class);
     command
 }

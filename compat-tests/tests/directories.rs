@@ -12,7 +12,7 @@ use oxkeeper_compat_tests::ensemble::tree_of;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, class_path, copy_directory, oxkeeper_program,
 };
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::wire::request;
 
 /// Lets `maker` create each state and compares what `reference` and `subject` read.
@@ -188,14 +188,8 @@ fn tools_read(maker: Subject) {
 }
 
 fn tool(class: &str, file: &Path) -> String {
-    let output = Command::new("java")
-        .args([
-            "-XX:TieredStopAtLevel=1",
-            "-XX:+UseSerialGC",
-            "-cp",
-            &class_path(Subject::Java39),
-            class,
-        ])
+    let output = short_lived_java(Subject::Java39)
+        .args(["-cp", &class_path(Subject::Java39), class])
         .arg(file)
         .output()
         .expect("java runs");

@@ -18,6 +18,7 @@ use oxkeeper_compat_tests::mask::{Names, session_password};
 use oxkeeper_compat_tests::subject::{
     Subject, class_path, four_letter, free_port, target_directory,
 };
+use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, render_reply, request};
 use oxkeeper_testkit::ChildGuard;
 
@@ -389,8 +390,8 @@ fn words_of(command: &mut Command) -> Vec<String> {
 }
 
 fn zk_cli(hosts: &str, words: &[&str]) -> Vec<String> {
-    let mut command = Command::new("java");
-    command.args(["-Xshare:auto", "-XX:TieredStopAtLevel=1", "-cp", &class_path(Subject::Java39)]);
+    let mut command = short_lived_java(Subject::Java39);
+    command.args(["-cp", &class_path(Subject::Java39)]);
     words_of(
         command.args(["org.apache.zookeeper.ZooKeeperMain", "-server", hosts, "-r"]).args(words),
     )

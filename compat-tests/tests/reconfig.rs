@@ -19,7 +19,7 @@ use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, run_cases};
 use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
-use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::tools::{run, short_lived_java};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 use oxkeeper_testkit::ChildGuard;
 
@@ -533,8 +533,11 @@ fn command_lines(name: &str, members: Members) -> Vec<String> {
         "quit".to_owned(),
     ];
     let printed = [true, false].map(|is_java| {
-        let mut command =
-            if is_java { Command::new("java") } else { Command::new(oxkeeper_program()) };
+        let mut command = if is_java {
+            short_lived_java(Subject::Java39)
+        } else {
+            Command::new(oxkeeper_program())
+        };
         match is_java {
             true => command.args([
                 "-Xmx256m",
