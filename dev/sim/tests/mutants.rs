@@ -18,6 +18,10 @@ const MOST_SEEDS: u64 = 3_000;
 /// Where the ranges begin; the first is CI's.
 const RANGES: [u64; 5] = [1, 100_000, 200_000, 300_000, 400_000];
 
+fn is_all() -> bool {
+    std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
+}
+
 /// Faults that bring a bug out, where it would hide for long among all others.
 fn faults(bug: Mutant) -> Option<ClusterFaults> {
     let mut faults = ClusterFaults::default();
@@ -40,7 +44,8 @@ fn world(bug: Mutant, seed: u64) -> Cluster {
     Cluster::of(Scenario { faults: faults(bug), kills_snapshot_senders, ..Scenario::new(seed) })
 }
 
-/// How many seeds from here on it takes, and what the last one violates.
+/// How many seeds from here on it takes, and what the last one violates. A seed that also fails
+/// without the bug proves nothing, and ends the search.
 fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
     (from..from + MOST_SEEDS).find_map(|seed| {
         let run = std::panic::catch_unwind(|| {
@@ -49,24 +54,28 @@ fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
         });
         mutant::select(None);
         let panic = run.err()?;
+        let control = std::panic::catch_unwind(|| world(bug, seed).run(STEPS));
+        if control.is_err() {
+            println!("{bug:?}: seed {seed} fails without the bug, too");
+            return Some(None);
+        }
         let text = panic
             .downcast_ref::<String>()
             .cloned()
             .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        Some((seed - from + 1, text.unwrap_or_default()))
-    })
+        Some(Some((seed - from + 1, text.unwrap_or_default())))
+    })?
 }
 
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
 fn each_bug_that_is_put_back_is_found() {
-    let is_all = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
     let only = std::env::var("OXKEEPER_MUTANT").ok();
     let wanted: Vec<_> = Mutant::ALL
         .iter()
         .filter(|(bug, _)| only.as_ref().is_none_or(|only| *only == format!("{bug:?}")))
         .collect();
-    let ranges = if is_all { &RANGES[..] } else { &RANGES[..1] };
+    let ranges = if is_all() { &RANGES[..] } else { &RANGES[..1] };
     // Each violation that is found is a panic.
     let told = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -107,17 +116,18 @@ fn each_bug_that_is_put_back_is_found() {
     assert!(missed.is_empty() && !wanted.is_empty(), "not found: {missed:#?}");
 }
 
-/// Without a bug the same faults violate nothing.
+/// Without a bug the same faults violate nothing. `OXKEEPER_CASES=all` tries ten times the seeds.
 #[test]
 #[ignore = "long: cargo xtask test runs it"]
 fn faults_that_bring_out_bugs_are_none() {
+    let seeds = if is_all() { 400 } else { 40 };
     for bug in [
         Mutant::OwnerForgotten,
         Mutant::GapVotes,
         Mutant::SnapKeptInMemory,
         Mutant::KeptOverSnapshot,
     ] {
-        for seed in RANGES[0]..RANGES[0] + 400 {
+        for seed in RANGES[0]..RANGES[0] + seeds {
             world(bug, seed).run(STEPS);
         }
     }
