@@ -4,7 +4,8 @@
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
-use crate::collapse;
+use crate::memory::collapse;
+use crate::{linux_file, process};
 use rustix::param::page_size;
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 /// Smaller processes keep their small pages.
-const FROM_BYTES: usize = 128 << 20;
+const FROM_BYTES: u64 = 128 << 20;
 /// Threads wait for the copy of a huge page. Where small pages have 16 or 64 KiB, huge ones have 32
 /// or 512 MiB, and that pause would be too long.
 const LARGEST_BLOCK_BYTES: usize = 4 << 20;
@@ -27,7 +28,8 @@ const REST: u32 = 2;
 /// After this many rounds all blocks are tried again: some may have been freed and allocated anew.
 const ROUNDS: u32 = 300;
 
-/// Runs until the other end of the channel has been dropped.
+/// Runs until the other end of the channel has been dropped. Returns at once on a system without
+/// suitable huge pages.
 pub fn run(end: &Receiver<()>) {
     let Some(block_bytes) = block_bytes() else { return };
     let mut done = HashSet::new();
@@ -39,12 +41,10 @@ pub fn run(end: &Receiver<()>) {
         if round.is_multiple_of(ROUNDS) {
             done.clear();
         }
-        let worked = match resident_bytes() {
-            Ok(bytes) if bytes >= FROM_BYTES => move_all(block_bytes, &mut done, end),
-            Ok(_) => continue,
-            Err(error) => Err(error),
-        };
-        match worked {
+        if process::resident_bytes().is_none_or(|bytes| bytes < FROM_BYTES) {
+            continue;
+        }
+        match move_all(block_bytes, &mut done, end) {
             Ok(()) => interval = INTERVAL,
             // There may be no free huge page now, and searching for one is expensive.
             Err(error)
@@ -71,18 +71,12 @@ fn pause(end: &Receiver<()>, time: Duration) -> bool {
 
 /// Returns the size of a huge page, if the system allows them and they are not too large.
 fn block_bytes() -> Option<usize> {
-    if fs::read_to_string(SETTING).ok()?.contains("[never]") {
+    if linux_file(SETTING)?.contains("[never]") {
         return None;
     }
-    let bytes: usize = fs::read_to_string(SIZE).ok()?.trim().parse().ok()?;
+    let bytes: usize = linux_file(SIZE)?.trim().parse().ok()?;
     (bytes.is_power_of_two() && bytes > page_size() && bytes <= LARGEST_BLOCK_BYTES)
         .then_some(bytes)
-}
-
-fn resident_bytes() -> io::Result<usize> {
-    let text = fs::read_to_string("/proc/self/statm")?;
-    let pages: Option<usize> = text.split(' ').nth(1).and_then(|word| word.parse().ok());
-    pages.map(|pages| pages * page_size()).ok_or_else(|| io::Error::from(ErrorKind::InvalidData))
 }
 
 fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -> io::Result<()> {
@@ -131,7 +125,6 @@ fn is_whole(pages: &File, block: usize, block_bytes: usize) -> io::Result<bool> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::mpsc::channel;
 
     #[test]
     fn private_writable_memory_is_found_in_maps() {
@@ -154,11 +147,12 @@ mod tests {
     }
 
     #[test]
+    #[cfg(linux_calls)]
     #[ignore = "needs Linux 6.1 with transparent huge pages, and free ones"]
     fn moved_memory_keeps_its_content() {
         let block_bytes = block_bytes().expect("the system allows huge pages");
         let memory: Vec<u8> = (0..4 * block_bytes).map(|at| (at % 253) as u8).collect();
-        let (_end, ended) = channel();
+        let (_end, ended) = std::sync::mpsc::channel();
         let mut done = HashSet::new();
         move_all(block_bytes, &mut done, &ended).expect("there are free huge pages");
         let first = memory.as_ptr().addr().next_multiple_of(block_bytes);
@@ -167,6 +161,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(linux_calls)]
     fn untouched_memory_is_not_moved() {
         let block_bytes = 2 << 20;
         // An allocation of this size is new memory, and not what another test has freed.

@@ -1,12 +1,16 @@
 //! How much this process has used of what the kernel limits: disks, descriptors and memory.
 
+use crate::linux_file;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 /// Version 1 of the control groups writes a number near 2^63 for no limit.
 const NO_LIMIT_BYTES: u64 = 1 << 60;
+/// The constant of macOS: a limit of open files that every Mac honours.
+const OPEN_MAX: u64 = 10_240;
 
 /// A part of a limited resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,33 +46,74 @@ pub fn disk(directory: &Path) -> Option<Disk> {
         Share::new(used.saturating_mul(unit), used.saturating_add(available).saturating_mul(unit))
     };
     Some(Disk {
-        device: rustix::fs::stat(directory).ok()?.st_dev,
+        device: fs::metadata(directory).ok()?.dev(),
         bytes: share(stat.f_blocks, stat.f_bfree, stat.f_bavail, stat.f_frsize),
         inodes: share(stat.f_files, stat.f_ffree, stat.f_favail, 1),
     })
 }
 
-/// Counts the open descriptors; `None` without `/proc` or without a limit.
+/// Counts the open descriptors; `None` if the system does not list them, or has no limit.
 pub fn descriptors() -> Option<Share> {
-    const DIRECTORY: &str = "/proc/self/fd";
-    let most = getrlimit(Resource::Nofile).current?;
+    Share::new(open_descriptors()?, getrlimit(Resource::Nofile).current?)
+}
+
+/// Returns the number of open descriptors, if the system lists them.
+pub fn open_descriptors() -> Option<u64> {
+    const DIRECTORY: &str = if cfg!(linux_calls) { "/proc/self/fd" } else { "/dev/fd" };
     // Since Linux 6.2 the size of the directory is their number, which saves listing it.
-    let used = match fs::metadata(DIRECTORY).ok()?.len() {
-        0 => match fs::read_dir(DIRECTORY) {
-            Ok(entries) => entries.count() as u64,
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => most,
-            Err(_) => return None,
-        },
-        count => count,
-    };
-    Share::new(used, most)
+    let size = if cfg!(linux_calls) { fs::metadata(DIRECTORY).ok()?.len() } else { 0 };
+    if size > 0 {
+        return Some(size);
+    }
+    match fs::read_dir(DIRECTORY) {
+        Ok(entries) => Some(entries.count() as u64),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
+            getrlimit(Resource::Nofile).current
+        }
+        Err(_) => None,
+    }
+}
+
+/// Returns the highest soft limit of open files that this process should ask for; `None` is no
+/// limit. On Linux that is the hard limit.
+///
+/// On macOS the hard limit is usually infinite, but the kernel has a bound of its own: it refuses
+/// a higher soft limit, or does not honour it. The process would stay at 256 files, or run out of
+/// descriptors while it believes that it has a reserve.
+pub fn highest_file_limit() -> Option<u64> {
+    let limit = getrlimit(Resource::Nofile);
+    if cfg!(linux_calls) {
+        return limit.maximum;
+    }
+    limit.current.map(|current| current.max(OPEN_MAX.min(limit.maximum.unwrap_or(u64::MAX))))
+}
+
+/// Returns the memory of the machine, or the limit of the container if that is less.
+pub fn allowed_memory_bytes() -> Option<u64> {
+    // A container may show a `meminfo` of its own, which `sysconf` does not read.
+    let shown = linux_file("/proc/meminfo").and_then(|text| bytes_of(&text, "MemTotal:"));
+    let machine = shown.or_else(|| {
+        // SAFETY: the call takes a number.
+        let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
+        Some(u64::try_from(pages).ok()? * rustix::param::page_size() as u64)
+    })?;
+    let container = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
+        .into_iter()
+        .find_map(|path| linux_file(path)?.trim().parse::<u64>().ok());
+    Some(container.map_or(machine, |container| container.min(machine)))
+}
+
+/// Returns the amount behind a key in the format of `/proc/meminfo`.
+fn bytes_of(text: &str, key: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(key))?;
+    value.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// Returns the memory of the control group of this process, or of the one above it that is nearest
 /// to its limit; `None` if none has a limit. Cached files do not count, since the kernel drops them
 /// before it kills a process.
 pub fn memory() -> Option<Share> {
-    memory_in(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
+    memory_in(Path::new("/sys/fs/cgroup"), &linux_file("/proc/self/cgroup")?)
 }
 
 /// `groups` has a line `NUMBER:CONTROLLERS:PATH` for each hierarchy; that of version 2 names no
@@ -108,6 +153,34 @@ fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<Share> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn open_descriptors_are_counted() {
+        const MANY: u64 = 100;
+        let files: Vec<_> = (0..MANY).map(|_| fs::File::open("/dev/null").unwrap()).collect();
+        let with = open_descriptors().expect("the system lists them");
+        drop(files);
+        let without = open_descriptors().expect("the system lists them");
+        // Other tests open a few files meanwhile.
+        assert!(with > MANY && with > without + MANY / 2, "{with}, then {without}");
+    }
+
+    #[test]
+    fn the_highest_limit_of_files_is_accepted_and_lowers_nothing() {
+        let (limit, highest) = (getrlimit(Resource::Nofile), highest_file_limit());
+        let number = |files: Option<u64>| files.unwrap_or(u64::MAX);
+        assert!(number(highest) >= number(limit.current).max(OPEN_MAX.min(number(limit.maximum))));
+        let raised = rustix::process::Rlimit { current: highest, ..limit };
+        rustix::process::setrlimit(Resource::Nofile, raised).unwrap();
+    }
+
+    #[test]
+    fn the_machine_has_memory_and_a_disk() {
+        assert!(allowed_memory_bytes().is_some_and(|bytes| (16 << 20..1 << 50).contains(&bytes)));
+        assert_eq!(bytes_of("MemTotal:  16303812 kB\nMemFree: 5 kB\n", "MemFree:"), Some(5120));
+        assert_eq!(bytes_of("", "MemTotal:"), None);
+        assert!(disk(&std::env::temp_dir()).is_some_and(|disk| disk.bytes.is_some()));
+    }
 
     #[test]
     fn memory_is_that_of_the_fullest_group_without_its_cache() {

@@ -1,0 +1,165 @@
+//! Files: their holes, their cached pages, who has them open, and files in memory.
+//!
+//! There is no function for durability, since [`File::sync_data`] and [`File::sync_all`] are right
+//! on every system. On macOS `fsync` leaves data in the drive's cache, and the standard library
+//! calls `fcntl(F_FULLFSYNC)` in both. `tests/layer.rs` keeps the product from calling `fsync`
+//! by itself.
+
+pub use calls::{evict, in_memory, is_open_here_only, next_data};
+
+#[cfg(doc)]
+use std::fs::File;
+
+#[cfg(linux_calls)]
+mod calls {
+    use rustix::fs::{Advice, MemfdFlags, SeekFrom};
+    use rustix::io::Errno;
+    use std::fs::File;
+    use std::io;
+    use std::num::NonZeroU64;
+    use std::os::fd::AsRawFd;
+
+    /// `libc` does not define it for all targets.
+    const F_SETSIG: libc::c_int = 10;
+
+    /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole
+    /// follows. Where holes are unknown, this is `offset` itself, also behind the end of the file.
+    #[inline]
+    pub fn next_data(file: &File, offset: u64) -> Option<u64> {
+        match rustix::fs::seek(file, SeekFrom::Data(offset)) {
+            Ok(data) => Some(data),
+            Err(Errno::NXIO) => None,
+            Err(_) => Some(offset),
+        }
+    }
+
+    /// Drops the clean pages before `end` from the system's cache, or those of the whole file.
+    ///
+    /// # Errors
+    /// The system or the file system takes no such advice.
+    pub fn evict(file: &File, end: Option<NonZeroU64>) -> io::Result<()> {
+        Ok(rustix::fs::fadvise(file, 0, end, Advice::DontNeed)?)
+    }
+
+    /// Whether this is the only open handle of a file in the whole system. Also `false` if that is
+    /// unknown: the file belongs to another user, or its file system has no leases.
+    pub fn is_open_here_only(file: &File) -> bool {
+        // SAFETY: the calls take a descriptor, which `file` keeps open, and numbers.
+        unsafe {
+            // If somebody opens the file while the lease is held, the system sends a signal. By
+            // default that is SIGIO, which ends the process. SIGURG is ignored.
+            if libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG) != 0 {
+                return false;
+            }
+            // The system grants a write lease only to the single opener of a file.
+            let is_granted = libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK) == 0;
+            if is_granted {
+                libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_UNLCK);
+            }
+            is_granted
+        }
+    }
+
+    /// Creates an empty file in memory. Returns it with a path by which this process can open it
+    /// any number of times, for as long as the file stays open.
+    ///
+    /// # Errors
+    /// The system has no such files, or no room for one.
+    pub fn in_memory(name: &str) -> io::Result<(File, String)> {
+        let file = File::from(rustix::fs::memfd_create(name, MemfdFlags::CLOEXEC)?);
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+        Ok((file, path))
+    }
+}
+
+#[cfg(not(linux_calls))]
+mod calls {
+    use std::fs::File;
+    use std::io::{self, ErrorKind};
+    use std::num::NonZeroU64;
+
+    /// Returns `offset`, so that the whole file is read.
+    ///
+    /// macOS has `SEEK_DATA`, but APFS has been seen to report a hole where data had just been
+    /// written. Recovery would take such a hole for the end of a log, and lose transactions.
+    pub fn next_data(_file: &File, offset: u64) -> Option<u64> {
+        Some(offset)
+    }
+
+    /// Leaves the pages in the cache.
+    ///
+    /// # Errors
+    /// Always `Unsupported`.
+    pub fn evict(_file: &File, _end: Option<NonZeroU64>) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Returns `false`, since other handles are unknown.
+    pub fn is_open_here_only(_file: &File) -> bool {
+        false
+    }
+
+    /// Creates nothing. `/dev/fd/N` is no substitute: on macOS all who open it share one offset.
+    ///
+    /// # Errors
+    /// Always `Unsupported`.
+    pub fn in_memory(_name: &str) -> io::Result<(File, String)> {
+        Err(ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+
+    #[test]
+    fn data_are_never_taken_for_a_hole() {
+        const FAR: u64 = 8 << 20;
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(b"first", 0).unwrap();
+        file.write_all_at(b"last", FAR).unwrap();
+        assert_eq!(next_data(&file, 2), Some(2));
+        assert!(next_data(&file, FAR / 2).is_some_and(|data| (FAR / 2..=FAR).contains(&data)));
+        assert_eq!(next_data(&file, FAR), Some(FAR));
+    }
+
+    #[test]
+    #[cfg(linux_calls)]
+    fn a_file_in_memory_is_read_from_its_beginning_each_time() {
+        use std::io::Write as _;
+        let (mut file, path) = in_memory("name").unwrap();
+        file.write_all(b"text").unwrap();
+        for _ in 0..2 {
+            assert_eq!(std::fs::read(&path).unwrap(), b"text");
+        }
+    }
+
+    #[test]
+    fn a_broken_lease_does_not_end_the_process() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let file = File::create(&path).unwrap();
+        std::thread::scope(|scope| {
+            let opener = scope.spawn(|| (0..20_000).for_each(|_| drop(File::open(&path).unwrap())));
+            while !opener.is_finished() {
+                is_open_here_only(&file);
+            }
+        });
+    }
+
+    #[test]
+    fn another_handle_is_seen() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let file = File::create(&path).unwrap();
+        let other = File::open(&path).unwrap();
+        assert!(!is_open_here_only(&file));
+        drop(other);
+        std::fs::remove_file(&path).unwrap();
+        let is_known = cfg!(linux_calls);
+        assert_eq!(is_open_here_only(&file), is_known, "a temporary directory should know leases");
+        assert_eq!(is_open_here_only(&file), is_known, "the lease has been given back");
+    }
+}

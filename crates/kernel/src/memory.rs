@@ -1,0 +1,126 @@
+//! Advice to the system about this process's memory. All of it concerns speed or size only, so the
+//! fallbacks do nothing.
+
+use std::io;
+use std::ops::Range;
+
+/// Since Linux 6.1. `libc` defines it for glibc only.
+const MADV_COLLAPSE: libc::c_int = 25;
+
+/// Moves a range of this process's memory into huge pages. Its content does not change. Threads
+/// that use the memory meanwhile wait for the copy of one huge page at most. The range should begin
+/// and end at the bounds of huge pages.
+///
+/// # Errors
+/// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are
+/// temporary, for instance that there is no free huge page.
+pub(crate) fn collapse(start: usize, bytes: usize) -> io::Result<()> {
+    // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
+    let done =
+        unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };
+    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Has the system provide pages for a part of an allocation, huge ones if there are some, so that
+/// its first use does not wait for them. Does nothing on kernels before 5.14.
+#[cfg(linux_calls)]
+pub fn provide_pages(part: &Range<usize>, allocation: &Range<usize>) {
+    let page = rustix::param::page_size();
+    let advise = |range: &Range<usize>, advice| {
+        let (start, end) = (range.start.next_multiple_of(page), range.end / page * page);
+        if start < end {
+            // SAFETY: the kernel checks the range, and changes neither its content nor its
+            // permissions.
+            unsafe { libc::madvise(std::ptr::without_provenance_mut(start), end - start, advice) };
+        }
+    };
+    advise(allocation, libc::MADV_HUGEPAGE);
+    advise(part, libc::MADV_POPULATE_WRITE);
+}
+
+/// Does nothing: the first use of each page waits for it.
+#[cfg(not(linux_calls))]
+pub fn provide_pages(_part: &Range<usize>, _allocation: &Range<usize>) {}
+
+/// Returns freed memory to the system. glibc may keep hundreds of megabytes below memory that is
+/// still in use. Other C libraries return it by themselves.
+pub fn return_freed_memory() {
+    #[cfg(all(linux_calls, target_env = "gnu"))]
+    // SAFETY: the call takes a number, and locks the memory that it inspects.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+#[cfg(all(test, linux_calls))]
+mod tests {
+    use super::*;
+    use std::sync::{Mutex, MutexGuard, PoisonError};
+
+    const HUGE: usize = 2 << 20;
+
+    /// Keeps the tests that fill memory apart, since one of them measures the whole process.
+    fn alone() -> MutexGuard<'static, ()> {
+        static MEMORY: Mutex<()> = Mutex::new(());
+        MEMORY.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[test]
+    fn what_memory_holds_stays() {
+        let _alone = alone();
+        let bytes: Vec<u8> = (0..4 * HUGE).map(|at| (at % 251) as u8).collect();
+        let start = bytes.as_ptr().addr().next_multiple_of(HUGE);
+        // The machine may have no huge pages.
+        let _ = collapse(start, 2 * HUGE);
+        assert!(bytes.iter().enumerate().all(|(at, byte)| *byte == (at % 251) as u8));
+    }
+
+    #[test]
+    fn freed_memory_below_something_in_use_is_returned() {
+        let _alone = alone();
+        let resident = || crate::process::resident_bytes().expect("Linux tells it");
+        let mut pieces: Vec<Vec<u8>> = (0..4096).map(|_| vec![1; 20_000]).collect();
+        let last = pieces.pop();
+        let full = resident();
+        drop(pieces);
+        return_freed_memory();
+        assert!(resident() + (64 << 20) < full, "{} of {full} bytes are left", resident());
+        drop(last);
+    }
+
+    #[test]
+    fn provided_pages_are_in_memory_and_empty() {
+        let _alone = alone();
+        let page = rustix::param::page_size();
+        let resident = |memory: &[u8]| {
+            let mut pages = vec![0_u8; memory.len() / page];
+            let start = memory.as_ptr().addr().next_multiple_of(page);
+            // SAFETY: the vector has a byte for each page of the range.
+            unsafe {
+                libc::mincore(
+                    std::ptr::without_provenance_mut(start),
+                    memory.len() - page,
+                    pages.as_mut_ptr(),
+                )
+            };
+            pages.iter().filter(|page| **page & 1 == 1).count()
+        };
+        // An allocation of this size is new memory, and not what another test has freed.
+        let memory = vec![0; 64 * HUGE];
+        let start = memory.as_ptr().addr();
+        assert_eq!(resident(&memory[HUGE..]), 0);
+        provide_pages(&(start..start + 4 * HUGE), &(start..start + memory.len()));
+        assert_eq!(resident(&memory[HUGE..2 * HUGE]), HUGE / page - 1);
+        // Where small pages have 16 KiB, a huge one has 32 MiB.
+        assert_eq!(resident(&memory[32 * HUGE..]), 0);
+        assert!(memory[..8 * HUGE].iter().all(|byte| *byte == 0));
+        // Nothing happens without memory, or with less than a page.
+        provide_pages(&(HUGE..2 * HUGE), &(HUGE..2 * HUGE));
+        provide_pages(&(start + 1..start + 2), &(start + 1..start + 2));
+    }
+
+    #[test]
+    fn no_memory_is_an_error() {
+        assert!(collapse(HUGE, HUGE).is_err());
+    }
+}

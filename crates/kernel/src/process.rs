@@ -1,0 +1,134 @@
+//! What the system tells about this process and about others.
+
+use crate::{linux_file, linux_ids};
+use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::time::{ClockId, clock_gettime};
+use std::mem::MaybeUninit;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Returns the processor time that all threads of this process have used.
+pub fn processor_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+}
+
+/// Returns when this process began, as the time since 1970, if the system tells it.
+pub fn start_time() -> Option<Duration> {
+    let machine = linux_file("/proc/stat")?;
+    let boot_s = machine.lines().find_map(|line| line.strip_prefix("btime ")?.parse().ok())?;
+    let ticks = Stat::parse(&linux_file("/proc/self/stat")?)?.number(22)?;
+    Some(Duration::from_secs(boot_s) + time_of(ticks))
+}
+
+/// Returns the size of this process's address space, if the system tells it.
+pub fn virtual_bytes() -> Option<u64> {
+    bytes_in_statm(0)
+}
+
+/// Returns how much of this process is in memory, if the system tells it.
+pub fn resident_bytes() -> Option<u64> {
+    bytes_in_statm(1)
+}
+
+fn bytes_in_statm(field: usize) -> Option<u64> {
+    let pages: u64 = linux_file("/proc/self/statm")?.split(' ').nth(field)?.parse().ok()?;
+    Some(pages * page_size() as u64)
+}
+
+/// Returns whether this process ignores a signal, as SIGHUP under `nohup`.
+pub fn ignores(signal: libc::c_int) -> bool {
+    let mut action = MaybeUninit::<libc::sigaction>::zeroed();
+    // SAFETY: without a new action the call only writes the present one. Zeros are a valid action.
+    unsafe {
+        libc::sigaction(signal, std::ptr::null(), action.as_mut_ptr()) == 0
+            && action.assume_init().sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// A process of this machine.
+#[derive(Clone, Debug)]
+pub struct Process {
+    /// Its process id.
+    pub id: u32,
+    /// Its command line, with the program first.
+    pub words: Vec<String>,
+    /// A path that leads to its working directory.
+    pub directory: PathBuf,
+}
+
+/// Lists the processes that this one may see; none if the system does not list them.
+pub fn all() -> impl Iterator<Item = Process> {
+    linux_ids("/proc").into_iter().filter_map(|id| {
+        let line = std::fs::read(format!("/proc/{id}/cmdline")).ok()?;
+        let words = String::from_utf8_lossy(&line).split_terminator('\0').map(Into::into).collect();
+        Some(Process { id, words, directory: format!("/proc/{id}/cwd").into() })
+    })
+}
+
+/// The file `stat` of a process or a thread.
+pub(crate) struct Stat<'a> {
+    pub name: &'a str,
+    /// The fields behind the name.
+    rest: &'a str,
+}
+
+impl<'a> Stat<'a> {
+    pub fn parse(text: &'a str) -> Option<Self> {
+        // The name is in parentheses, and may contain some itself, and blanks.
+        let (head, rest) = text.rsplit_once(')')?;
+        Some(Self { name: head.split_once('(')?.1, rest })
+    }
+
+    /// Returns a field by its number in proc(5), which is 3 for the first one behind the name.
+    pub fn field(&self, number: usize) -> Option<&'a str> {
+        self.rest.split_whitespace().nth(number - 3)
+    }
+
+    pub fn number(&self, number: usize) -> Option<u64> {
+        self.field(number)?.parse().ok()
+    }
+}
+
+/// Converts the clock ticks of a [`Stat`].
+pub(crate) fn time_of(ticks: u64) -> Duration {
+    Duration::from_millis(ticks.saturating_mul(1000) / clock_ticks_per_second())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{SystemTime, UNIX_EPOCH};
+
+    #[test]
+    fn ignored_signals_are_known() {
+        // Rust's runtime ignores the first, and the second cannot be ignored.
+        assert!(ignores(libc::SIGPIPE));
+        assert!(!ignores(libc::SIGKILL));
+        assert!(!ignores(-1));
+    }
+
+    #[test]
+    fn the_usage_of_this_process_is_known_or_absent() {
+        assert!(processor_time() > Duration::ZERO);
+        let known = (start_time(), resident_bytes(), virtual_bytes());
+        if cfg!(linux_calls) {
+            let (Some(start), Some(resident), Some(all)) = known else { panic!("{known:?}") };
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+            assert!(now.abs_diff(start) < Duration::from_secs(86_400), "{start:?}");
+            assert!(resident >= 64 << 10 && all >= 64 << 10, "{known:?}");
+        } else {
+            assert_eq!(known, (None, None, None));
+        }
+    }
+
+    #[test]
+    fn this_process_is_among_all_or_none_is_listed() {
+        if cfg!(linux_calls) {
+            let own = all().find(|process| process.id == std::process::id()).expect("this one");
+            assert_eq!(own.words, std::env::args().collect::<Vec<_>>());
+            assert_eq!(own.directory.canonicalize().unwrap(), std::env::current_dir().unwrap());
+        } else {
+            assert_eq!(all().count(), 0);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Options and addresses of sockets that not every system has.
+
+pub use calls::{SEND_FLAGS, abstract_address, limit_unacknowledged};
+
+#[cfg(linux_calls)]
+mod calls {
+    use rustix::net::{SendFlags, sockopt};
+    use std::io;
+    use std::os::fd::AsFd;
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::SocketAddr;
+    use std::time::Duration;
+
+    /// The flags of each `send`: a connection that the peer has closed causes an error, and not
+    /// SIGPIPE.
+    pub const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
+
+    /// Breaks a TCP connection when sent bytes have not been acknowledged for so long.
+    ///
+    /// # Errors
+    /// The descriptor is no TCP socket.
+    pub fn limit_unacknowledged(socket: impl AsFd, limit: Duration) -> io::Result<()> {
+        // The kernel takes a signed number.
+        let limit_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).cast_unsigned();
+        Ok(sockopt::set_tcp_user_timeout(socket, limit_ms)?)
+    }
+
+    /// Returns the address of a local socket that has a name, but no file.
+    ///
+    /// # Errors
+    /// The name is too long.
+    pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
+        SocketAddr::from_abstract_name(name)
+    }
+}
+
+#[cfg(not(linux_calls))]
+mod calls {
+    use rustix::net::SendFlags;
+    use std::io::{self, ErrorKind};
+    use std::os::fd::AsFd;
+    use std::os::unix::net::SocketAddr;
+    use std::time::Duration;
+
+    /// The flags of each `send`: none. Rust programs ignore SIGPIPE, and on macOS `mio` and
+    /// `socket2` also set `SO_NOSIGPIPE` on the sockets that they create.
+    pub const SEND_FLAGS: SendFlags = SendFlags::empty();
+
+    /// Leaves it to the system when it gives up sending.
+    ///
+    /// # Errors
+    /// None.
+    pub fn limit_unacknowledged(_socket: impl AsFd, _limit: Duration) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns no address, since local sockets need a file.
+    ///
+    /// # Errors
+    /// Always `Unsupported`.
+    pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
+        Err(io::Error::new(ErrorKind::Unsupported, "only Linux has sockets without a file"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::ErrorKind;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::unix::net::UnixStream;
+    use std::time::Duration;
+
+    #[test]
+    fn sending_to_a_closed_peer_is_an_error() {
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        theirs.shutdown(std::net::Shutdown::Both).unwrap();
+        drop(theirs);
+        let error = rustix::net::send(&ours, b"x", SEND_FLAGS).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::BrokenPipe);
+    }
+
+    #[test]
+    fn any_limit_for_unacknowledged_bytes_is_taken() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        for limit in [Duration::MAX, Duration::from_millis(1500)] {
+            limit_unacknowledged(&stream, limit).unwrap();
+        }
+        #[cfg(linux_calls)]
+        assert_eq!(rustix::net::sockopt::tcp_user_timeout(&stream), Ok(1500));
+    }
+}

@@ -1,0 +1,147 @@
+//! The threads of this process: what each of them does, and their priority.
+
+use crate::process::{Stat, time_of};
+use crate::{linux_file, linux_ids};
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+const DIRECTORY: &str = "/proc/self/task";
+
+/// The purpose of system calls.
+#[cfg(linux_calls)]
+const CALLS: &[(libc::c_long, &str)] = &[
+    (libc::SYS_futex, "waits for work or a lock"),
+    (libc::SYS_epoll_pwait, "waits for sockets"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_epoll_wait, "waits for sockets"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_poll, "waits for a socket"),
+    (libc::SYS_ppoll, "waits for a socket"),
+    (libc::SYS_accept4, "waits for a connection"),
+    (libc::SYS_recvfrom, "waits for data"),
+    (libc::SYS_recvmsg, "waits for data"),
+    (libc::SYS_sendto, "sends"),
+    (libc::SYS_nanosleep, "sleeps until its next turn"),
+    (libc::SYS_clock_nanosleep, "sleeps until its next turn"),
+    (libc::SYS_fsync, "syncs a file to the disk"),
+    (libc::SYS_fdatasync, "syncs a file to the disk"),
+    (libc::SYS_fallocate, "takes or gives back disk space"),
+    (libc::SYS_ftruncate, "takes or gives back disk space"),
+    (libc::SYS_read, "reads"),
+    (libc::SYS_pread64, "reads"),
+    (libc::SYS_write, "writes"),
+    (libc::SYS_writev, "writes"),
+    (libc::SYS_pwrite64, "writes"),
+];
+#[cfg(not(linux_calls))]
+const CALLS: &[(libc::c_long, &str)] = &[];
+
+/// A thread, as the system sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Thread {
+    /// Its id. That of the main thread is the process id.
+    pub id: u32,
+    /// The first 15 bytes of its name.
+    pub name: String,
+    /// The processor time that it has used.
+    pub processor_time: Duration,
+    /// Its state, and the purpose of the system call that it is in, in words for an operator.
+    pub activity: String,
+}
+
+/// Lists the threads; none if the system does not list them. This waits for no lock of the process.
+pub fn all() -> Vec<Thread> {
+    let thread = |id| {
+        let file = |name| linux_file(format!("{DIRECTORY}/{id}/{name}"));
+        // A thread that has ended meanwhile is left out.
+        parse(id, &file("stat")?, &file("syscall").unwrap_or_default())
+    };
+    linux_ids(DIRECTORY).into_iter().filter_map(thread).collect()
+}
+
+/// Returns whether the calling thread is known to be the only one.
+pub fn is_alone() -> bool {
+    linux_ids(DIRECTORY).len() == 1
+}
+
+/// Lowers the priority of the calling thread by so many steps of `nice`.
+///
+/// # Errors
+/// The system refuses it. Only on Linux does `nice` concern one thread. Elsewhere it would slow
+/// down the whole process, so the error is `Unsupported`.
+pub fn lower_priority(steps: i32) -> io::Result<()> {
+    if !cfg!(linux_calls) {
+        return Err(ErrorKind::Unsupported.into());
+    }
+    Ok(rustix::process::nice(steps).map(drop)?)
+}
+
+/// Reads the files `stat` and `syscall` of a thread.
+fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
+    let stat = Stat::parse(stat)?;
+    let state = match stat.field(3)? {
+        "R" => "running",
+        "S" => "sleeping",
+        "D" => "waiting for a device",
+        "T" | "t" => "stopped",
+        _ => "ending",
+    };
+    let number = call.split_whitespace().next().and_then(|word| word.parse::<libc::c_long>().ok());
+    let activity = match number.filter(|number| *number >= 0) {
+        Some(number) => match CALLS.iter().find(|(known, _)| *known == number) {
+            Some((_, purpose)) => format!("{state}; {purpose}"),
+            None => format!("{state}; in system call {number}"),
+        },
+        None => state.to_owned(),
+    };
+    let processor_time = time_of(stat.number(14)? + stat.number(15)?);
+    Some(Thread { id, name: stat.name.to_owned(), processor_time, activity })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(linux_calls)]
+    fn a_thread_is_described_by_what_the_kernel_says() {
+        let call = |number: libc::c_long| format!("{number} 0x0 0x0\n");
+        for (name, state, call, activity) in [
+            (
+                "SyncThread:0",
+                "D",
+                call(libc::SYS_fdatasync),
+                "waiting for a device; syncs a file to the disk",
+            ),
+            ("a) b (c", "R", "running\n".to_owned(), "running"),
+            ("NIOWorkerThread", "S", call(9999), "sleeping; in system call 9999"),
+            ("Watchdog", "S", call(-1), "sleeping"),
+            ("Watchdog", "S", String::new(), "sleeping"),
+        ] {
+            let stat = format!("7 ({name}) {state} 1 1 1 0 -1 4194368 10 0 0 0 123 4 0 0 20 0 9 0");
+            let processor_time = Duration::from_millis(1270);
+            let expected =
+                Thread { id: 7, name: name.into(), processor_time, activity: activity.into() };
+            assert_eq!(parse(7, &stat, &call), Some(expected));
+        }
+        assert_eq!((parse(7, "", ""), parse(7, "7 (a) R 1", "")), (None, None));
+    }
+
+    #[test]
+    fn a_second_thread_is_seen_or_none_is_listed() {
+        let look = || (is_alone(), all().iter().any(|thread| thread.name == "second"));
+        let second = std::thread::Builder::new().name("second".to_owned()).spawn(look).unwrap();
+        assert_eq!(second.join().unwrap(), (false, cfg!(linux_calls)));
+    }
+
+    #[test]
+    fn a_lower_priority_concerns_no_other_thread() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let before = niceness();
+        let lowered = std::thread::spawn(move || (lower_priority(1).is_ok(), niceness()));
+        let expected =
+            if cfg!(linux_calls) { (true, (before + 1).min(19)) } else { (false, before) };
+        assert_eq!(lowered.join().unwrap(), expected);
+        assert_eq!(niceness(), before);
+    }
+}
