@@ -1,7 +1,5 @@
 //! The system properties that a JVM sets by itself, which files may name as `${user.home}`.
 
-use std::os::unix::fs::MetadataExt;
-
 /// Returns the value that a JVM would give a property on this machine.
 #[must_use]
 pub fn property(name: &str) -> Option<String> {
@@ -16,7 +14,11 @@ pub fn property(name: &str) -> Option<String> {
         "file.separator" => "/",
         "path.separator" => ":",
         "line.separator" => "\n",
-        "os.name" => "Linux",
+        "os.name" => match std::env::consts::OS {
+            "linux" => "Linux",
+            "macos" => "Mac OS X",
+            other => other,
+        },
         _ => return None,
     };
     Some(fixed.to_owned())
@@ -24,7 +26,7 @@ pub fn property(name: &str) -> Option<String> {
 
 /// Returns a field of this user's line in `/etc/passwd`.
 fn account(field: usize) -> Option<String> {
-    let user = std::fs::metadata("/proc/self").ok()?.uid().to_string();
+    let user = rustix::process::geteuid().as_raw().to_string();
     let accounts = std::fs::read_to_string("/etc/passwd").ok()?;
     let line = accounts.lines().find(|line| line.split(':').nth(2) == Some(&user))?;
     line.split(':').nth(field).map(str::to_owned)

@@ -103,8 +103,8 @@ unsafe extern "C" {
     fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
 }
 
-/// Other systems do not tell a handler the exit code. Only static programs are built for them,
-/// which cannot load the library.
+/// Other systems do not tell a handler the exit code. They do not have the library either: a
+/// static program cannot load it, and macOS has another one.
 #[cfg(not(target_env = "gnu"))]
 unsafe fn on_exit(_: extern "C" fn(c_int, *mut c_void), _: *mut c_void) -> c_int {
     -1

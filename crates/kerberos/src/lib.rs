@@ -42,6 +42,9 @@ pub enum KerberosError {
 impl fmt::Display for KerberosError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Missing(_) if std::env::consts::OS != "linux" => {
+                f.write_str("Kerberos works on Linux only; use DIGEST-MD5, or a container")
+            }
             Self::Missing(_) if cfg!(target_feature = "crt-static") => {
                 write!(
                     f,

@@ -8,7 +8,6 @@ use crate::Profile;
 use oxkeeper_sasl::KerberosLogin;
 use std::fs::File;
 use std::io::Write;
-use std::os::fd::{AsRawFd, FromRawFd};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -71,8 +70,7 @@ impl Settings {
         if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEMS_FILE) == list {
             return true;
         }
-        let is_alone =
-            std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1);
+        let is_alone = oxkeeper_kernel::threads::is_alone();
         if is_alone {
             // SAFETY: there is no other thread that could read the environment.
             unsafe { std::env::set_var(VARIABLE, list) };
@@ -137,18 +135,13 @@ impl Settings {
 /// Returns the path of a file with this text, which lives as long as the process. The same text has
 /// the same path, so that settings can be applied again when there are threads.
 fn in_memory(text: String) -> Option<String> {
-    static FILES: Mutex<Vec<(String, File)>> = Mutex::new(Vec::new());
-    let path = |file: &File| format!("/proc/self/fd/{}", file.as_raw_fd());
+    static FILES: Mutex<Vec<(String, String, File)>> = Mutex::new(Vec::new());
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, file)) = files.iter().find(|(known, _)| *known == text) {
-        return Some(path(file));
+    if let Some((_, path, _)) = files.iter().find(|(known, ..)| *known == text) {
+        return Some(path.clone());
     }
-    // SAFETY: the name ends with a zero.
-    let descriptor = unsafe { libc::memfd_create(c"krb5.conf".as_ptr(), libc::MFD_CLOEXEC) };
-    // SAFETY: the descriptor is new, and nobody else owns it.
-    let mut file = (descriptor >= 0).then(|| unsafe { File::from_raw_fd(descriptor) })?;
+    let (mut file, path) = oxkeeper_kernel::files::in_memory("krb5.conf").ok()?;
     file.write_all(text.as_bytes()).ok()?;
-    let named = path(&file);
-    files.push((text, file));
-    Some(named)
+    files.push((text, path.clone(), file));
+    Some(path)
 }
