@@ -1,0 +1,56 @@
+//! Keeps what only Linux has inside this crate. A path below `/proc` compiles everywhere, and so
+//! does a call that means something else on macOS: `cargo xtask macos` would not notice them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Text that the product's other crates must not contain, and what to use in its place.
+const FORBIDDEN: &[(&str, &str)] = &[
+    ("\"/proc", "a function of crates/kernel"),
+    ("\"/sys/", "a function of crates/kernel"),
+    ("os::linux", "a function of crates/kernel"),
+    ("target_os", "a function of crates/kernel"),
+    ("SYS_", "a function of crates/kernel"),
+    ("SeekFrom::Data", "files::next_data"),
+    ("::nice(", "threads::lower_priority"),
+    ("fsync(&", "File::sync_all, which is durable on macOS too"),
+    ("fdatasync(&", "File::sync_data, which is durable on macOS too"),
+];
+
+fn add_sources(directory: &Path, sources: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            add_sources(&path, sources);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            sources.push(path);
+        }
+    }
+}
+
+#[test]
+fn no_other_crate_of_the_program_depends_on_linux() {
+    let kernel = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = kernel.ancestors().nth(2).expect("the crate lies in crates");
+    let crates = fs::read_dir(root.join("crates")).expect("a directory").flatten();
+    let crates = crates.map(|entry| entry.path()).filter(|path| path != kernel && path.is_dir());
+    let mut sources = Vec::new();
+    for package in crates.chain([root.join("server"), root.join("oxkeeper")]) {
+        add_sources(&package.join("src"), &mut sources);
+    }
+    assert!(sources.iter().any(|path| path.ends_with("store/src/disk.rs")));
+
+    let mut found = Vec::new();
+    for path in sources.iter().filter(|path| !path.ends_with("tests.rs")) {
+        let text = fs::read_to_string(path).expect("a source file");
+        // Tests may ask Linux what the product has done.
+        let product = text.lines().take_while(|line| *line != "mod tests {");
+        for (line, number) in product.zip(1..) {
+            let code = line.split("// ").next().unwrap_or_default();
+            for (text, remedy) in FORBIDDEN.iter().filter(|(text, _)| code.contains(text)) {
+                found.push(format!("{}:{number}: {text}; use {remedy}", path.display()));
+            }
+        }
+    }
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
