@@ -1,0 +1,39 @@
+//! `cargo xtask macos`: checks on any machine that the program's Rust code compiles for a Mac.
+//!
+//! Nothing is linked or run. The C code of AWS-LC would need Apple's SDK, so cargo is told what
+//! the build script of `aws-lc-sys` would have said, and does not run it. The crate's own Rust
+//! bindings for the target are checked with the rest.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::clients::target;
+use crate::dependencies::UNOPTIMISED;
+use crate::process::{execute, output};
+
+const TARGET: &str = "aarch64-apple-darwin";
+
+/// Runs `cargo check` with these options on the program, the server and `cli`.
+///
+/// # Errors
+/// The standard library for the target cannot be installed, or the code does not compile.
+pub fn check(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let mut rustc = Command::new("rustc");
+    let libraries = output(rustc.args(["--print", "target-libdir", "--target", TARGET]))?;
+    if !Path::new(String::from_utf8_lossy(&libraries).trim()).is_dir() {
+        execute(Command::new("rustup").args(["target", "add", TARGET]))?;
+    }
+    let id = output(Command::new("cargo").args(["pkgid", "aws-lc-sys"]).current_dir(root))?;
+    let id = String::from_utf8_lossy(&id);
+    let (_, version) = id.trim().rsplit_once('@').ok_or(format!("{id:?} has no version"))?;
+    // The key is the `links` of that crate.
+    let script = format!("target.{TARGET}.aws_lc_{}", version.replace('.', "_"));
+
+    let mut check = Command::new("cargo");
+    check.args(["check", "--keep-going", "--target", TARGET, "--config", UNOPTIMISED]);
+    check.args(["-p", "oxkeeper", "-p", "oxkeeper-server", "-p", "oxkeeper-cli"]);
+    check.arg("--config").arg(format!("{script}.rustc-cfg = ['{}']", TARGET.replace('-', "_")));
+    check.arg("--config").arg(format!("{script}.include = 'none'"));
+    check.arg("--target-dir").arg(target().join("lint"));
+    execute(check.args(arguments).current_dir(root))
+}
