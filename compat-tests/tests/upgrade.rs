@@ -1,0 +1,326 @@
+//! Upgrades three members from the previous release under a recorded load, and goes back: one
+//! member at a time and all at once, after a clean stop and after `kill -9`.
+//!
+//! The previous release is built from the repository's history, unoptimised, in `target/released`.
+//! That takes some minutes, so the test belongs to the soak. `OXKEEPER_PREVIOUS_BIN` names a
+//! program to take in its place.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
+};
+use oxkeeper_compat_tests::subject::{
+    Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_program, target_directory,
+    workspace,
+};
+use oxkeeper_compat_tests::tools::run;
+use oxkeeper_compat_tests::writer::assert_consistent;
+use oxkeeper_driver::client::{CreateMode, State};
+use oxkeeper_driver::{Acl, Builder, ZooKeeper};
+use oxkeeper_testkit::TIMEOUT;
+
+const PREVIOUS_VERSION: &str = "0.1.0";
+/// What the tag of that version names. A clone may have no tags.
+const PREVIOUS_SOURCE: &str = "572f29e1881a76e032b0c5b2baa0b321a1eed0b7";
+
+/// Enough writes for a snapshot, and for a zxid whose digest every member keeps.
+const WRITES: u64 = 300;
+const SESSION_TIMEOUT_MS: i32 = 60_000;
+const HELD: &str = "/held";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Release {
+    Previous,
+    Present,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    Clean,
+    Kill,
+}
+
+#[test]
+#[ignore = "needs the repository's history, and minutes to build the previous release"]
+fn three_members_are_upgraded_under_load_and_go_back() {
+    let mut rollout = Rollout::begin(previous_program());
+
+    // In the order of the manual, with the leader last: up and back, each mixture of the releases
+    // works under a leader of each.
+    for release in [Release::Present, Release::Previous] {
+        let [leader, one, other] = rollout.leader_first();
+        for follower in [one, other] {
+            rollout.exchange(&[follower], release, Stop::Clean);
+            rollout.work_with_questions();
+        }
+        rollout.exchange(&[leader], release, Stop::Clean);
+        if release == Release::Present {
+            rollout.wait_for_files_of_the_present_release();
+        }
+    }
+
+    // The files that only the present release keeps are now out of date, and no member gets the
+    // chance to put its directory in order. Members of both releases elect the next leader.
+    for release in [Release::Present, Release::Previous] {
+        let [leader, one, other] = rollout.leader_first();
+        for index in [one, leader, other] {
+            rollout.exchange(&[index], release, Stop::Kill);
+        }
+    }
+
+    // Nobody is left from whom a member could copy what it cannot read.
+    for stop in [Stop::Clean, Stop::Kill] {
+        for release in [Release::Present, Release::Previous] {
+            rollout.exchange(&[0, 1, 2], release, stop);
+        }
+    }
+    rollout.end();
+}
+
+/// An ensemble under load, and a client that does nothing but hold an ephemeral znode.
+struct Rollout {
+    ensemble: Ensemble,
+    previous: PathBuf,
+    releases: [Release; 3],
+    load: RecordedLoad,
+    holder: ZooKeeper,
+    /// The holder's session.
+    owner: i64,
+    logs: TemporaryDirectory,
+}
+
+impl Rollout {
+    fn begin(previous: PathBuf) -> Self {
+        let logs = TemporaryDirectory::new();
+        // The previous release warns of the options that it does not know, and starts.
+        let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
+            .with_sample_times()
+            .line("snapCount", "250")
+            .line("oxkeeper.endSession.enabled", "true")
+            .line("oxkeeper.clickhouse.enabled", "true");
+        for index in 0..3 {
+            if let Some(directory) = log_directory(&logs, index) {
+                plan = plan.own_line(index, "dataLogDir", &directory.display().to_string());
+            }
+        }
+        let mut ensemble = Ensemble::new("upgrade", &plan);
+        for member in &mut ensemble.members {
+            member.server.program = Some(previous.clone());
+        }
+        ensemble.start_all();
+        let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+        let (holder, owner) = hold(&ensemble, &[0, 1, 2], HELD);
+        let releases = [Release::Previous; 3];
+        let rollout = Self { ensemble, previous, releases, load, holder, owner, logs };
+        rollout.work("the previous release serves");
+        rollout
+    }
+
+    fn leader_first(&self) -> [usize; 3] {
+        let leader = self.ensemble.wait_for_leader();
+        [0, 1, 2].map(|step| (leader + step) % 3)
+    }
+
+    fn running(&self, release: Release) -> Vec<usize> {
+        (0..3).filter(|index| self.releases[*index] == release).collect()
+    }
+
+    /// Stops these members, and starts another release on their directories.
+    fn exchange(&mut self, members: &[usize], release: Release, stop: Stop) {
+        let what = format!("members {members:?} go to {release:?} after {stop:?}");
+        println!("{what}");
+        let program = match release {
+            Release::Previous => self.previous.clone(),
+            Release::Present => oxkeeper_program(),
+        };
+        for &index in members {
+            match stop {
+                Stop::Clean => drop(self.ensemble.terminate(index)),
+                Stop::Kill => self.ensemble.kill(index),
+            }
+            self.ensemble.members[index].server.program = Some(program.clone());
+            self.releases[index] = release;
+        }
+        if members.len() == 1 {
+            self.load.wait_for(WRITES / 10, &format!("{what}: two members serve"));
+        }
+        let mark = self.ensemble.log_positions();
+        self.ensemble.start_all();
+        self.work(&what);
+
+        let banner = banner_of(&program);
+        for &index in members {
+            let version = &self.ensemble.monitor(index)["version"];
+            assert!(banner.contains(version), "{what}: {version} is not {banner}");
+            // A snapshot from the leader would hide that the member has not opened its own files.
+            let log = self.ensemble.log_since(index, &mark);
+            let received = received_synchronisations(&log);
+            let has_led = self.ensemble.mode(index) == Some(Mode::Leader);
+            assert!(has_led || !received.is_empty(), "{what}:\n{log}");
+            assert!(!received.contains(&Synchronisation::Snap), "{what}:\n{log}");
+        }
+    }
+
+    /// Lets the load write, and compares the members' digests. A restart forgets the digests and
+    /// the count of mismatches, so they cannot wait for the end.
+    fn work(&self, what: &str) {
+        self.load.wait_for(WRITES, what);
+        self.ensemble.wait_until(format!("{what}: a digest that all members have"), || {
+            let mut digests: BTreeMap<String, Vec<String>> = BTreeMap::new();
+            for address in self.ensemble.addresses() {
+                let answer = four_letter(address, b"hash").unwrap_or_default();
+                for (zxid, digest) in answer.lines().filter_map(|line| line.split_once(": ")) {
+                    digests.entry(zxid.to_owned()).or_default().push(digest.to_owned());
+                }
+            }
+            for (zxid, found) in &digests {
+                assert!(found.iter().all(|one| *one == found[0]), "{what}: {zxid} has {found:?}");
+            }
+            digests.values().any(|found| found.len() == 3)
+        });
+        for index in 0..3 {
+            assert_eq!(self.ensemble.monitor(index)["digest_mismatches_count"], "0", "{what}");
+        }
+    }
+
+    /// While both releases run: what the newer members ask must not disturb the older ones.
+    fn work_with_questions(&self) {
+        let (previous, present) = (self.running(Release::Previous), self.running(Release::Present));
+        let leader = self.ensemble.wait_for_leader();
+        let what = format!("questions while member {leader} leads {:?}", self.releases);
+        println!("{what}");
+        let epoch = || applied_zxid(self.ensemble.address(leader)).map(|zxid| zxid >> 32);
+        let (before, mark) = (epoch(), self.ensemble.log_positions());
+        self.ask_about_clients(present[0], &previous);
+        self.work(&what);
+        assert_eq!(epoch(), before, "{what}: there was an election");
+        for &index in &previous {
+            let log = self.ensemble.log_since(index, &mark);
+            assert!(!log.contains(" ERROR "), "{what}:\n{log}");
+            assert_eq!(received_synchronisations(&log), [], "{what}:\n{log}");
+        }
+    }
+
+    /// Gives the commands for which a member of the present release writes to all the others.
+    fn ask_about_clients(&self, new: usize, previous: &[usize]) {
+        let cli = |index: usize, words: &[&str]| {
+            let mut command = Command::new(oxkeeper_program());
+            command.args(["cli", "-server", &self.ensemble.address(index).to_string()]).args(words);
+            let outcome = run(command, &self.ensemble.members[index].server.directory, "");
+            assert_eq!(outcome.code, Some(0), "{words:?}: {outcome:?}");
+            outcome.output + &outcome.errors
+        };
+        let owner = format!("{:#x}", self.owner);
+        for (index, remark) in [(new, "not answer"), (previous[0], "This server runs")] {
+            let answer = cli(index, &["who", HELD]);
+            assert!(answer.contains(&owner) && answer.contains(remark), "{answer}");
+        }
+
+        let (victim, session) = hold(&self.ensemble, &previous[..1], "/victim");
+        cli(new, &["endsession", "-f", &format!("{session:#x}")]);
+        self.ensemble.wait_until("the end of a session on the previous release", || {
+            victim.state() == State::Expired
+        });
+    }
+
+    /// Makes sure that the way back begins with directories that have the newer files.
+    fn wait_for_files_of_the_present_release(&self) {
+        for (index, member) in self.ensemble.members.iter().enumerate() {
+            let data = member.server.data_directory();
+            let _client = hold(&self.ensemble, &[index], &format!("/noted-{index}"));
+            let logs = log_directory(&self.logs, index);
+            assert!(logs.is_none() || data.join("version-2/oxkeeper.logdir").exists());
+            let notes = logs.unwrap_or(data).join("version-2/oxkeeper.sessions");
+            self.ensemble.wait_until(notes.display(), || notes.exists());
+        }
+    }
+
+    /// Checks every reply, session and ephemeral znode of the load, and the members' trees.
+    fn end(self) {
+        let (_, stat) = self.ensemble.wait_for("the holder", || self.holder.get(HELD, false).ok());
+        assert_eq!(stat.ephemeral_owner, self.owner);
+        assert_consistent(&self.ensemble, self.load);
+    }
+}
+
+/// Returns a member's `dataLogDir`. The third member has one directory for everything.
+fn log_directory(logs: &TemporaryDirectory, index: usize) -> Option<PathBuf> {
+    (index < 2).then(|| logs.path.join(index.to_string()))
+}
+
+/// Opens a session on these members and creates an ephemeral znode. Returns the session's id, too.
+fn hold(ensemble: &Ensemble, members: &[usize], path: &str) -> (ZooKeeper, i64) {
+    let addresses: Vec<_> = members.iter().map(|at| ensemble.address(*at).to_string()).collect();
+    let builder = Builder::new(&addresses.join(","), SESSION_TIMEOUT_MS).expect("addresses");
+    let client = builder.start().expect("a client");
+    assert_eq!(client.wait_connected(TIMEOUT), State::Connected);
+    client.create(path, None, &Acl::open(), CreateMode::EPHEMERAL, -1).expect(path);
+    let (_, stat) = client.get(path, false).expect(path);
+    (client, stat.ephemeral_owner)
+}
+
+fn banner_of(program: &Path) -> String {
+    must(Command::new(program).arg("--version"))
+}
+
+fn previous_program() -> PathBuf {
+    let given = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
+    let program = given.map_or_else(build_previous_program, |path| workspace().join(path));
+    let banner = banner_of(&program);
+    assert!(banner.starts_with(&format!("oxkeeper {PREVIOUS_VERSION}")), "{banner}");
+    assert_ne!(banner, banner_of(&oxkeeper_program()), "both programs are the same release");
+    program
+}
+
+fn build_previous_program() -> PathBuf {
+    let git = || {
+        let mut git = Command::new("git");
+        git.current_dir(workspace());
+        git
+    };
+    let is_known = |name: &&str| {
+        let found = git().args(["cat-file", "-e", &format!("{name}^{{commit}}")]).output();
+        found.expect("git is installed").status.success()
+    };
+    let tag = format!("v{PREVIOUS_VERSION}");
+    let source = [&tag, PREVIOUS_SOURCE].into_iter().find(is_known).unwrap_or_else(|| {
+        panic!(
+            "this copy of the repository lacks version {PREVIOUS_VERSION}: run `git fetch \
+             --unshallow --tags`, or name its program in OXKEEPER_PREVIOUS_BIN"
+        )
+    });
+
+    let directory = target_directory().join("released").join(PREVIOUS_VERSION);
+    fs::create_dir_all(&directory).expect("a directory below target");
+    let archive = directory.join("source.tar");
+    must(git().args(["archive", source, "--output"]).arg(&archive));
+    // The files get the time of the commit, so a second run compiles nothing.
+    must(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
+    for setting in [
+        "opt-level=0",
+        "package.\"*\".opt-level=0",
+        "debug=false",
+        "incremental=false",
+        // As in the program that was released.
+        "debug-assertions=false",
+        "overflow-checks=false",
+    ] {
+        cargo.arg("--config").arg(format!("profile.dev.{setting}"));
+    }
+    must(cargo.current_dir(&directory));
+    directory.join("target/debug/oxkeeper")
+}
+
+/// Runs a command that has to succeed, and returns its output.
+fn must(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
