@@ -5,6 +5,7 @@ use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression};
 use oxkeeper_auth::SchemeOptions;
 use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
 use oxkeeper_replica::front::FrontOptions;
@@ -207,6 +208,10 @@ impl ServerConfig {
             reconfig_enabled: self.reconfig_enabled,
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,
+            keeper_features: match self.clients.clickhouse_enabled {
+                true => Features::WRITES,
+                false => Features::NONE,
+            },
             last_seen: ensemble.last_seen.clone().map(Box::new),
             ..PeerOptions::new(ensemble.my_id)
         }

@@ -249,6 +249,8 @@ pub struct ClientOptions {
     pub reactors: Option<usize>,
     /// oxkeeper.maxUnsentBytes; `None`: by the memory of the container.
     pub max_unsent_bytes: Option<usize>,
+    /// oxkeeper.clickhouse.enabled.
+    pub clickhouse_enabled: bool,
     /// oxkeeper.rateLimitsFile.
     pub rate_limits_file: Option<PathBuf>,
     /// The rules in that file at the start.

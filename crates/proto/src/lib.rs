@@ -9,6 +9,7 @@ pub mod collections;
 pub mod inquiry;
 pub mod java_string;
 pub mod jute;
+pub mod keeper;
 pub mod lineage;
 pub mod lock_order;
 pub mod mutant;

@@ -1,4 +1,5 @@
-//! The table of operations: one row for each code that ZooKeeper knows.
+//! The table of operations: one row for each code that ZooKeeper knows, and for those of ClickHouse
+//! Keeper's dialect that Oxkeeper has.
 //!
 //! Code that treats operations differently matches on [`OpKind`] without a `_` arm. The compiler
 //! then names each place that a new row needs.
@@ -17,13 +18,33 @@ macro_rules! has_path {
     };
 }
 
+macro_rules! origin {
+    (keeper) => {
+        " Only in ClickHouse Keeper's dialect."
+    };
+    ($since:literal) => {
+        concat!(" Since ZooKeeper ", $since, ".")
+    };
+}
+
+macro_rules! is_keepers {
+    (keeper) => {
+        true
+    };
+    ($since:literal) => {
+        false
+    };
+}
+
 /// Lowest code of an operation. [`KINDS`] begins with it.
 const LOWEST: i32 = -11;
+/// Highest code of an operation.
+const HIGHEST: i32 = 503;
+const CODES: usize = (HIGHEST - LOWEST + 1) as usize;
 
-/// The kinds of all codes that are near those of operations. Each request looks its code up several
-/// times.
-const KINDS: [Option<OpKind>; 128] = {
-    let mut kinds = [None; 128];
+/// The kinds of all codes between those two. Each request looks its code up several times.
+const KINDS: [Option<OpKind>; CODES] = {
+    let mut kinds = [None; CODES];
     let mut index = 0;
     while index < kinds.len() {
         kinds[index] = OpCode(index as i32 + LOWEST).find_kind();
@@ -43,7 +64,7 @@ impl OpCode {
 
 macro_rules! operations {
     ($($group:ident($kind:ident): $group_doc:literal {
-        $($variant:ident $constant:ident $code:literal $name:literal $short_name:literal $path:tt $since:literal $doc:literal;)*
+        $($variant:ident $constant:ident $code:literal $name:literal $short_name:literal $path:tt $since:tt $doc:literal;)*
     })*) => {
         /// A known operation, grouped by who carries it out.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +81,12 @@ macro_rules! operations {
             }
         )*
 
+        const _: () = {
+            $($(assert!(OpCode($code).kind().is_some(), "a code is beyond LOWEST or HIGHEST");)*)*
+        };
+
         impl OpCode {
-            $($(#[doc = concat!($doc, " Since ZooKeeper ", $since, ".")] pub const $constant: OpCode = OpCode($code);)*)*
+            $($(#[doc = concat!($doc, origin!($since))] pub const $constant: OpCode = OpCode($code);)*)*
 
             const fn find_kind(self) -> Option<OpKind> {
                 Some(match self.0 {
@@ -83,6 +108,16 @@ macro_rules! operations {
                 match self.0 {
                     $($($code => $short_name,)*)*
                     _ => "NA",
+                }
+            }
+
+            /// Returns whether only Keeper's dialect has the operation. It is unknown to ZooKeeper,
+            /// and on connections that do not speak the dialect.
+            #[inline]
+            pub const fn is_keepers(self) -> bool {
+                match self.0 {
+                    $($($code => is_keepers!($since),)*)*
+                    _ => false,
                 }
             }
 
@@ -116,6 +151,9 @@ operations! {
         SetWatches2          SET_WATCHES2              105  "setWatches2"          "STW2"    -     "3.6.0"  "Registers watches again after a reconnect, persistent ones too.";
         AddWatch             ADD_WATCH                 106  "addWatch"             "ADDW"    path  "3.6.0"  "Adds a persistent watch.";
         WhoAmI               WHO_AM_I                  107  "whoAmI"               "HOMI"    -     "3.7.0"  "Asks for the connection's identities.";
+        KeeperFlags          KEEPER_FLAGS              497  "getData"              "GETD"    -     keeper   "What a front makes of the `getData` for the feature flags; no client may send it.";
+        KeeperMultiRead      KEEPER_MULTI_READ         498  "multiRead"            "MLTR"    -     keeper   "What a front makes of ClickHouse's `multiRead`; no client may send it.";
+        FilteredList         FILTERED_LIST             500  "filteredList"         "GETC"    path  keeper   "Asks for names of ephemeral or persistent children and the Stat.";
     }
     Write(WriteKind): "Becomes a transaction that the ensemble agrees on." {
         Create               CREATE                      1  "create"               "CREA"    path  "3.0.0"  "Creates a znode.";
@@ -127,6 +165,10 @@ operations! {
         Reconfig             RECONFIG                   16  "reconfig"             "RECO"    -     "3.5.0"  "Changes the ensemble.";
         CreateContainer      CREATE_CONTAINER           19  "createContainer"      "CREA"    path  "3.5.1"  "Creates a container.";
         CreateTtl            CREATE_TTL                 21  "createTTL"            "CREA"    path  "3.5.3"  "Creates a znode with a time to live.";
+        KeeperMulti          KEEPER_MULTI              499  "multi"                "MULT"    -     keeper   "What a front makes of a `multi` with one of the next three; no client may send it.";
+        CheckNotExists       CHECK_NOT_EXISTS          501  "checkNotExists"       "CHEC"    path  keeper   "Fails if a znode exists.";
+        CreateIfNotExists    CREATE_IF_NOT_EXISTS      502  "createIfNotExists"    "CREA"    path  keeper   "Creates a znode unless it exists.";
+        RemoveRecursive      REMOVE_RECURSIVE          503  "removeRecursive"      "DELE"    path  keeper   "Deletes a subtree.";
     }
     Control(ControlKind): "Concerns the connection: its order, its identities, its end." {
         Sync                 SYNC                        9  "sync"                 "SYNC"    path  "3.0.0"  "Waits for everything that was committed before.";
@@ -171,15 +213,16 @@ mod tests {
 
     #[test]
     fn codes_have_the_kind_that_gives_them_back() {
-        let codes: Vec<OpCode> = (-20..200).map(OpCode).filter(|op| op.kind().is_some()).collect();
-        assert_eq!(codes.len(), 33);
+        let codes: Vec<OpCode> = (-20..999).map(OpCode).filter(|op| op.kind().is_some()).collect();
+        assert_eq!(codes.len(), 40);
+        assert!(codes.iter().all(|op| op.is_keepers() == (497..=503).contains(&op.0)));
         for op in codes {
             if let Some(OpKind::Read(kind)) = op.kind() {
                 assert_eq!(OpCode::from(kind), op);
             }
             assert!(op.name().is_some() && !(op.is_read() && op.is_write()), "{op:?}");
         }
-        for unknown in [OpCode(10), OpCode(23), OpCode(i32::MIN)] {
+        for unknown in [OpCode(10), OpCode(23), OpCode(504), OpCode(i32::MIN)] {
             assert_eq!(
                 (unknown.kind(), unknown.name(), unknown.short_name(), unknown.has_path()),
                 (None, None, "NA", false)

@@ -184,6 +184,11 @@ impl Txn<'_> {
                 WriteKind::Reconfig => Txn::Reconfig(SetDataTxn::read(r)?),
                 WriteKind::SetAcl => Txn::SetAcl(SetAclTxn::read(r)?),
                 WriteKind::Multi => Txn::Multi(read_multi(r)?),
+                // These are logged as a multi.
+                WriteKind::KeeperMulti
+                | WriteKind::CheckNotExists
+                | WriteKind::CreateIfNotExists
+                | WriteKind::RemoveRecursive => return Err(TxnError::UnsupportedType(kind as i32)),
             },
             Some(OpKind::Internal(InternalKind::CreateSession)) => {
                 Txn::CreateSession(CreateSessionTxn::read(r)?)
@@ -293,7 +298,11 @@ impl<'a> Outline<'a> {
                 WriteKind::Reconfig => Effect::Reconfig,
                 WriteKind::Delete => Effect::Delete,
                 WriteKind::SetAcl => Effect::SetAcl,
-                WriteKind::Multi => Effect::Other,
+                WriteKind::Multi
+                | WriteKind::KeeperMulti
+                | WriteKind::CheckNotExists
+                | WriteKind::CreateIfNotExists
+                | WriteKind::RemoveRecursive => Effect::Other,
             },
             Some(OpKind::Internal(InternalKind::DeleteContainer)) => Effect::Delete,
             Some(
@@ -559,7 +568,15 @@ fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>, TxnError> {
             ) => Txn::read(kind, &mut r)?,
             Some(
                 OpKind::Read(_)
-                | OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
+                | OpKind::Write(
+                    WriteKind::SetAcl
+                    | WriteKind::Multi
+                    | WriteKind::Reconfig
+                    | WriteKind::KeeperMulti
+                    | WriteKind::CheckNotExists
+                    | WriteKind::CreateIfNotExists
+                    | WriteKind::RemoveRecursive,
+                )
                 | OpKind::Control(_)
                 | OpKind::Internal(InternalKind::Notification | InternalKind::CreateSession),
             )

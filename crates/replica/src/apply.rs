@@ -6,6 +6,7 @@
 
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
+use crate::keeper;
 use crate::meter::{Meter, note_write, note_writes};
 use crate::read::{Reading, WatchesAccess};
 use crate::request::{ConnId, Parked};
@@ -33,6 +34,9 @@ pub struct Origin {
     pub before: Vec<Parked>,
     /// When the request arrived, milliseconds of the monotonic clock.
     pub received_ms: u64,
+    /// Body of a write of Keeper's dialect, whose reply cannot be made of the transaction alone. In
+    /// a box, since other requests have none.
+    pub request: Option<Box<Bytes>>,
 }
 
 /// What happens when all earlier commits are applied.
@@ -205,7 +209,7 @@ pub fn apply(
     meter: &mut dyn Meter,
 ) -> Effects {
     let mut effects = Effects::default();
-    let ttl_before = tree.ttl_changes();
+    let (ttl_before, keeper_flags_before) = (tree.ttl_changes(), tree.keeper_flags_changes());
     let watched = fronts.iter().enumerate().filter(|(_, front)| front.is_watched());
     let watches = watched.map(|(index, front)| (index, front.change_watches())).collect();
     let mut fronts = Fronts {
@@ -267,6 +271,10 @@ pub fn apply(
     if ttl != ttl_before {
         fronts.meter.ttl_nodes(ttl.created - ttl_before.created, ttl.deleted - ttl_before.deleted);
     }
+    if tree.keeper_flags_changes() != keeper_flags_before && keeper::log_change_of_real_flags(tree)
+    {
+        (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::RealFlags));
+    }
     effects.fronts = fronts.touched;
     effects
 }
@@ -276,7 +284,7 @@ fn apply_txn(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
     effects: &mut Effects,
-    (zxid, payload, plan): (Zxid, &[u8], Option<&Plan>),
+    (zxid, payload, plan): (Zxid, &Bytes, Option<&Plan>),
     origin: Option<&Origin>,
 ) {
     let (header, parts) = txn::outline(payload).expect(READABLE);
@@ -321,7 +329,7 @@ fn apply_in_full(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
     effects: &mut Effects,
-    (zxid, payload): (Zxid, &[u8]),
+    (zxid, payload): (Zxid, &Bytes),
     origin: Option<&Origin>,
 ) {
     let txn = LoggedTxn::read(payload).expect(READABLE);
@@ -334,9 +342,21 @@ fn apply_in_full(
     if applied.err == ErrorCode::OK {
         note_writes(fronts.meter, &txn.txn, parts.clone());
     }
-    if let Some(origin) = origin {
-        answer(fronts, origin, zxid, (&txn.txn, parts), &applied);
+    let Some(origin) = origin else { return };
+    // A write of Keeper's that has failed is answered like one of ZooKeeper's.
+    if let Some(request) = &origin.request
+        && let (Txn::Multi(entries), OpResult::Multi(results)) = (&txn.txn, &applied.result)
+        && !entries.iter().any(|entry| matches!(entry, Txn::Error(_)))
+    {
+        let Origin { connection, xid, op, .. } = *origin;
+        fronts.push(connection.front, Item::Logged { connection, payload: payload.clone() });
+        return fronts.reply(origin, zxid.0, |out| {
+            frame::reply(out, xid, zxid.0, |out| {
+                keeper::reply::write_reply(out, (op, request), entries, parts, results)
+            })
+        });
     }
+    answer(fronts, origin, zxid, (&txn.txn, parts), &applied);
 }
 
 impl Fronts<'_> {
@@ -512,6 +532,6 @@ fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult]) {
     end_multi(out);
 }
 
-fn end_multi(out: &mut Vec<u8>) {
+pub(crate) fn end_multi(out: &mut Vec<u8>) {
     MultiHeader { kind: -1, done: true, err: -1 }.write(out);
 }

@@ -1,9 +1,11 @@
 //! Makes the lines of the audit log from requests and their replies, in the front of the
 //! connection. The server writes them.
 
+use crate::keeper;
 use crate::request::{
     ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi,
 };
+use bytes::Bytes;
 use core::net::IpAddr;
 use oxkeeper_auth::user_name;
 use oxkeeper_proto::collections::HashMap;
@@ -58,6 +60,8 @@ struct Waiting {
     peer: IpAddr,
     op: OpCode,
     body: Vec<u8>,
+    /// The transaction of a write of Keeper's dialect that has succeeded.
+    payload: Option<Bytes>,
 }
 
 impl Auditor {
@@ -72,8 +76,16 @@ impl Auditor {
         body: &[u8],
     ) {
         let body = if op.is_write() { body.to_vec() } else { Vec::new() };
-        let waiting = Waiting { session, identities: identities.clone(), peer, op, body };
+        let identities = identities.clone();
+        let waiting = Waiting { session, identities, peer, op, body, payload: None };
         self.waiting.entry(connection).or_default().push_back(waiting);
+    }
+
+    /// Notes the transaction of the connection's oldest write, whose reply comes next.
+    pub(crate) fn logged(&mut self, connection: ConnId, payload: Bytes) {
+        if let Some(write) = self.waiting.get_mut(&connection).and_then(VecDeque::front_mut) {
+            write.payload = Some(payload);
+        }
     }
 
     /// Makes the lines of the connection's oldest write from the frame of its reply.
@@ -115,7 +127,7 @@ impl Waiting {
         if !self.op.is_write() {
             return;
         }
-        let mut request = Reader::new(&self.body);
+        let mut request = Reader::with_max_length(&self.body, i32::MAX);
         if self.op == OpCode::MULTI {
             return self.finish_multi(&mut request, success, &mut reply, lines);
         }
@@ -153,6 +165,21 @@ impl Waiting {
                     ..self.line("setAcl", success)
                 });
             }
+            WriteRequest::Keeper(request) => {
+                let whole = self.line("multiOperation", true);
+                let users = whole.users.as_ref().map(shortened);
+                let line = |operation, success| AuditLine {
+                    operation,
+                    success,
+                    users: users.clone(),
+                    ..whole.clone()
+                };
+                let mut parts = keeper::audit::lines(&request, self.payload.as_deref(), line);
+                if let Some(first) = parts.first_mut() {
+                    first.users = whole.users;
+                }
+                lines.append(&mut parts);
+            }
             WriteRequest::Check(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => {}
         }
     }
@@ -183,11 +210,7 @@ impl Waiting {
                     if *op != CreateKind::Create {
                         let _ = Stat::read(reply);
                     }
-                    // Java looks the mode up by the requested path, which is not that of a
-                    // sequential node.
-                    let is_looked_up =
-                        !create_flags::is_sequential(request.flags) && *op != CreateKind::Ttl;
-                    let mode = if is_looked_up { create_mode(request.flags) } else { None };
+                    let mode = mode_in_multi(*op, request.flags);
                     parts.push(AuditLine { path, mode, ..line("create") });
                 }
                 WriteRequest::Delete(request) => {
@@ -204,7 +227,10 @@ impl Waiting {
                     });
                 }
                 WriteRequest::Check(_) => {}
-                WriteRequest::SetAcl(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => {
+                WriteRequest::SetAcl(_)
+                | WriteRequest::Reconfig(_)
+                | WriteRequest::Multi(_)
+                | WriteRequest::Keeper(_) => {
                     unreachable!("no part of a multi")
                 }
             }
@@ -227,7 +253,14 @@ fn shortened(users: &Arc<str>) -> Arc<str> {
     beginning.chain("...".chars()).collect::<String>().into()
 }
 
-fn create_mode(flags: i32) -> Option<&'static str> {
+/// Returns the mode of a create in a multi. Java looks it up by the requested path, which is not
+/// that of a sequential node.
+pub(crate) fn mode_in_multi(op: CreateKind, flags: i32) -> Option<&'static str> {
+    let is_looked_up = !create_flags::is_sequential(flags) && op != CreateKind::Ttl;
+    if is_looked_up { create_mode(flags) } else { None }
+}
+
+pub(crate) fn create_mode(flags: i32) -> Option<&'static str> {
     Some(match flags {
         0 => "persistent",
         1 => "ephemeral",

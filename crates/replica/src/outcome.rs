@@ -11,7 +11,8 @@ pub(crate) fn fits(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
     if matches!(txn, Txn::Error(_)) {
         return true;
     }
-    let mut r = Reader::new(body);
+    // The limit that `jute.maxbuffer` sets was checked before the request was sent.
+    let mut r = Reader::with_max_length(body, i32::MAX);
     match op.kind() {
         Some(OpKind::Write(WriteKind::Multi)) => {
             let Ok(MultiRequest::Writes(writes)) = read_multi(&mut r) else { return false };

@@ -10,10 +10,10 @@ use crate::refusals::Reason;
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::records::StatPersisted;
-use oxkeeper_proto::{AclList, SessionId, Zxid, acl};
+use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
 use oxkeeper_tree::{ChildKey, Known, Near, NodeDigest, NodeId, Plan, Tree};
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
 
 /// A node after all pending changes.
@@ -153,6 +153,11 @@ pub struct Overlay {
     /// Creations of nodes with an owner, by owner, oldest first. Closing a session needs them, and
     /// many may close at once.
     owned: HashMap<i64, VecDeque<u64>>,
+    /// Creations as the hash of the parent's path and the number of the change. Only a recursive
+    /// removal needs them, so they are added when it asks. Some may be applied or rolled back.
+    children: BTreeSet<(u32, u64)>,
+    /// The changes before this one are in [`Overlay::children`].
+    indexed: u64,
     digest: u64,
     /// Digest before the present transaction.
     digest_before: u64,
@@ -165,6 +170,8 @@ pub struct Overlay {
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
     pub removed: u64,
+    /// Nodes that recursive removals have looked at since the core took this count last.
+    pub searched: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
     /// Why the present write was refused, if ZooKeeper would have carried it out.
@@ -195,6 +202,8 @@ impl Overlay {
             names: String::new(),
             names_start: 0,
             owned: HashMap::default(),
+            children: BTreeSet::new(),
+            indexed: 0,
             digest,
             digest_before: digest,
             zxid: Zxid::ZERO,
@@ -202,6 +211,7 @@ impl Overlay {
             known: Vec::new(),
             queued: 0,
             removed: 0,
+            searched: 0,
             over_quota: Vec::new(),
             refusal: None,
             freed: Vec::new(),
@@ -250,6 +260,7 @@ impl Overlay {
             }
             self.removed += 1;
         }
+        self.indexed = self.indexed.min(self.end());
         self.digest = self.digest_before;
     }
 
@@ -394,6 +405,7 @@ impl Overlay {
         if self.changes.is_empty() {
             (self.changes, self.heads) = (VecDeque::new(), vec![0; FEWEST_HEADS]);
             self.names.shrink_to_fit();
+            self.children.clear();
         }
     }
 
@@ -409,6 +421,40 @@ impl Overlay {
             let path = self.name(self.changes[(number - self.first) as usize].key)?;
             (self.owner(path) == PendingOwner::Session(session)).then_some(path)
         })
+    }
+
+    /// Prepares [`Overlay::pending_children`]. Each change is looked at a few times in all, however
+    /// often this is called.
+    pub fn index_children(&mut self) {
+        if self.children.len() > 2 * self.changes.len() {
+            self.children.clear();
+            self.indexed = 0;
+        }
+        for number in self.indexed.max(self.first)..self.end() {
+            if let Some((parent, _)) = self.creation(number) {
+                let hash = self.hash_of_path(parent);
+                self.children.insert((hash, number));
+            }
+        }
+        self.indexed = self.end();
+    }
+
+    /// Returns the names of the children of a node whose creation is pending, newest first. Some may
+    /// be deleted again, or come twice.
+    pub fn pending_children(&self, parent: &str) -> impl Iterator<Item = &str> {
+        let hash = self.hash_of_path(parent);
+        let numbers = self.children.range((hash, self.first)..(hash, self.end())).rev();
+        numbers.filter_map(move |(_, number)| {
+            self.creation(*number).filter(|(above, _)| *above == parent).map(|(_, name)| name)
+        })
+    }
+
+    /// Returns the parent's path and the name of the node if this change may have created it.
+    fn creation(&self, number: u64) -> Option<(&str, &str)> {
+        let change = &self.changes[(number - self.first) as usize];
+        let StatPersisted { czxid, version, cversion, .. } = change.record.as_ref()?.stat;
+        let is_new = czxid == change.zxid.0 && version == 0 && cversion == 0;
+        self.name(change.key).filter(|_| is_new).and_then(path::split)
     }
 
     /// Returns the owner that a pending change gives to a node.

@@ -1,6 +1,7 @@
 //! Checks a write against the tree and its pending changes, and writes its transaction. The order
 //! of the checks is part of the protocol, since it decides which error a client gets.
 
+use crate::keeper::Part;
 use crate::overlay::{Overlay, PendingOwner, Record};
 use crate::refusals::Reason;
 use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
@@ -112,6 +113,7 @@ impl Preparation<'_> {
                 self.overlay.permissions = None;
                 prepared
             }
+            WriteRequest::Keeper(request) => self.keeper_write(request),
         }
     }
 
@@ -234,10 +236,11 @@ impl Preparation<'_> {
 
     /// Notes a refusal that ZooKeeper does not make, and returns its error.
     #[cold]
-    fn refuse(&mut self, reason: Reason) -> ErrorCode {
+    pub(crate) fn refuse(&mut self, reason: Reason) -> ErrorCode {
         self.overlay.refusal = Some(reason);
         match reason {
             Reason::Ephemerals => ErrorCode::QUOTA_EXCEEDED,
+            Reason::Removal => ErrorCode::NOT_EMPTY,
             _ => ErrorCode::BAD_ARGUMENTS,
         }
     }
@@ -553,7 +556,7 @@ impl Preparation<'_> {
     }
 
     #[inline(always)]
-    fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+    pub(crate) fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
         if record.is_open(self.tree) { Ok(()) } else { self.permit_by_acl(record, perm) }
     }
 
@@ -693,14 +696,18 @@ pub fn refusal(
             | WriteKind::Create2
             | WriteKind::Delete
             | WriteKind::SetData
-            | WriteKind::SetAcl,
+            | WriteKind::SetAcl
+            | WriteKind::CreateIfNotExists
+            | WriteKind::RemoveRecursive,
         )) => {}
         Some(
             OpKind::Write(
                 WriteKind::CreateContainer
                 | WriteKind::CreateTtl
                 | WriteKind::Multi
-                | WriteKind::Reconfig,
+                | WriteKind::Reconfig
+                | WriteKind::KeeperMulti
+                | WriteKind::CheckNotExists,
             )
             | OpKind::Read(_)
             | OpKind::Control(_)
@@ -711,7 +718,18 @@ pub fn refusal(
     let parent = |name: &str| Some(path::split(name)?.0.to_owned());
     let is_invalid =
         |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
-    let (place, perm) = match WriteRequest::read(op, body).ok()? {
+    let request = match WriteRequest::read(op, body).ok()? {
+        // These need the permissions of a create and of a delete, whether or not the node exists.
+        WriteRequest::Keeper(mut write) => match write.parts.pop()? {
+            Part::CreateIfNotExists(create) => create,
+            Part::RemoveRecursive(request) => {
+                WriteRequest::Delete(DeleteRequest { path: request.path, version: -1 })
+            }
+            Part::Plain(_) | Part::CheckNotExists(_) => return None,
+        },
+        request => request,
+    };
+    let (place, perm) = match request {
         WriteRequest::Create { request, .. } => {
             let place = parent(&request.path?)?;
             if is_invalid(request.acl.as_deref()) {
@@ -727,13 +745,16 @@ pub fn refusal(
             }
             (request.path?.into_owned(), perms::ADMIN)
         }
-        WriteRequest::Check(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => return None,
+        WriteRequest::Check(_)
+        | WriteRequest::Reconfig(_)
+        | WriteRequest::Multi(_)
+        | WriteRequest::Keeper(_) => return None,
     };
     let node = tree.get(&place)?;
     (!schemes.permits(node.acl(), perm, identities)).then_some(ErrorCode::NO_AUTH)
 }
 
-fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
+pub(crate) fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
     // As in Java, null is a bad argument here, not a bad encoding.
     let path = path.ok_or(ErrorCode::BAD_ARGUMENTS)?;
     path::validate(path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
@@ -747,7 +768,7 @@ fn is_quota_usage(name: &str) -> bool {
         .is_some_and(|root| root.starts_with('/') && root.ends_with('/'))
 }
 
-fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
+pub(crate) fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     let special = matches!(name, "/" | path::SYSTEM | path::QUOTA | path::CONFIG);
     let (parent, _) = path::split(name)
         .filter(|_| !special && !name.contains('\0'))

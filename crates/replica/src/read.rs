@@ -69,7 +69,7 @@ pub enum Excess {
 }
 
 /// A reply with an error.
-enum Refused {
+pub(crate) enum Refused {
     /// The reply has no body.
     Empty(ErrorCode),
     /// The reply keeps the body that was written so far.
@@ -197,6 +197,9 @@ impl<'a> Reading<'a> {
             ReadKind::AddWatch => self.add_watch(r, out)?,
             ReadKind::CheckWatches | ReadKind::RemoveWatches => self.check_watches(op, r)?,
             ReadKind::MultiRead => self.multi_read(r, out)?,
+            ReadKind::KeeperFlags => Self::keeper_flags(r.rest(), out),
+            ReadKind::KeeperMultiRead => self.keeper_multi_read(r, out)?,
+            ReadKind::FilteredList => self.filtered_list(r, out)?,
             ReadKind::SetWatches | ReadKind::SetWatches2 => {
                 unreachable!("Reading::serve handles it")
             }
@@ -277,7 +280,7 @@ impl<'a> Reading<'a> {
         Ok(node)
     }
 
-    fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
+    pub(crate) fn get_data(&mut self, path: &str, node: Node<'a>, out: &mut Vec<u8>) {
         if node.data().is_none_or(|data| data.len() < SHARED_FROM_BYTES) {
             out.buffer(node.data());
         } else {
@@ -294,7 +297,7 @@ impl<'a> Reading<'a> {
         self.gaps.push((out.len(), data));
     }
 
-    fn get_children(
+    pub(crate) fn get_children(
         &mut self,
         path: &str,
         node: Node<'a>,
@@ -413,7 +416,7 @@ impl<'a> Reading<'a> {
         if is_cut { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(()) }
     }
 
-    fn watch(&mut self, path: &str, mode: Mode, table: Table) {
+    pub(crate) fn watch(&mut self, path: &str, mode: Mode, table: Table) {
         let watcher = self.watcher;
         self.watches.with(|w| w.add(path, watcher, mode, table));
     }

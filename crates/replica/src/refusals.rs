@@ -1,6 +1,7 @@
 //! Writes that ZooKeeper would carry out and Oxkeeper refuses. The client gets only an error code,
 //! so the log tells the operator the cause and the remedy, at a bounded rate.
 
+use crate::keeper::subtree;
 use log::warn;
 use oxkeeper_proto::SessionId;
 
@@ -27,6 +28,8 @@ pub enum Reason {
     QuotaOfRoot,
     /// The usage of a quota would be unreadable.
     QuotaUsage,
+    /// A recursive removal would log too many deletes.
+    Removal,
     /// The disk is full.
     DiskFull,
 }
@@ -64,6 +67,12 @@ impl Reason {
             Self::QuotaUsage => "it writes a zookeeper_stats znode that ZooKeeper could not \
                  read. Leave the znode to the server, or write count=NUMBER,bytes=NUMBER"
                 .to_owned(),
+            Self::Removal => format!(
+                "its recursive removal would log more than {} bytes of deletes in one transaction, \
+                 so it gets NotEmpty. ClickHouse then deletes the znodes piece by piece, and \
+                 another client has to do the same",
+                subtree::most_bytes(limit_bytes.unsigned_abs() as usize)
+            ),
             Self::DiskFull => "the disk of the transaction log is full. Make room there, and the \
                  server goes on by itself"
                 .to_owned(),

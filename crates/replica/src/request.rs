@@ -1,6 +1,7 @@
 //! Requests of clients: how they are identified, how writes and multis are decoded, and which
 //! transaction can be that of a write.
 
+use crate::keeper::KeeperWrite;
 use bytes::Bytes;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::acl;
@@ -140,6 +141,8 @@ pub enum WriteRequest<'a> {
     Reconfig(ReconfigRequest<'a>),
     /// `multi`
     Multi(Vec<WriteRequest<'a>>),
+    /// A write of ClickHouse Keeper's dialect.
+    Keeper(KeeperWrite<'a>),
 }
 
 /// An operation of a `multiRead`.
@@ -221,6 +224,12 @@ impl<'a> WriteRequest<'a> {
             Some(OpKind::Internal(InternalKind::Check)) => {
                 WriteRequest::Check(CheckVersionRequest::read(r)?)
             }
+            Some(OpKind::Write(
+                WriteKind::KeeperMulti
+                | WriteKind::CheckNotExists
+                | WriteKind::CreateIfNotExists
+                | WriteKind::RemoveRecursive,
+            )) => WriteRequest::Keeper(KeeperWrite::read(op, r)?),
             Some(
                 OpKind::Write(WriteKind::Multi)
                 | OpKind::Read(_)
@@ -239,6 +248,7 @@ impl<'a> WriteRequest<'a> {
 
 impl WriteRequest<'_> {
     /// Returns the type of the transaction.
+    #[inline]
     pub fn txn_type(&self) -> OpCode {
         match self {
             WriteRequest::Create { op: CreateKind::Create, .. } => OpCode::CREATE,
@@ -250,11 +260,24 @@ impl WriteRequest<'_> {
             WriteRequest::SetAcl(_) => OpCode::SET_ACL,
             WriteRequest::Check(_) => OpCode::CHECK,
             WriteRequest::Reconfig(_) => OpCode::RECONFIG,
-            WriteRequest::Multi(_) => OpCode::MULTI,
+            WriteRequest::Multi(_) | WriteRequest::Keeper(_) => OpCode::MULTI,
+        }
+    }
+
+    /// Returns the path of a single operation, unless it is null.
+    pub fn path(&self) -> Option<&str> {
+        match self {
+            WriteRequest::Create { request, .. } => request.path.as_deref(),
+            WriteRequest::Delete(request) => request.path.as_deref(),
+            WriteRequest::SetData(request) => request.path.as_deref(),
+            WriteRequest::SetAcl(request) => request.path.as_deref(),
+            WriteRequest::Check(request) => request.path.as_deref(),
+            WriteRequest::Reconfig(_) | WriteRequest::Multi(_) | WriteRequest::Keeper(_) => None,
         }
     }
 
     /// Returns false if the operation needs a path and that is null.
+    #[inline]
     pub fn has_path(&self) -> bool {
         match self {
             WriteRequest::Create { request, .. } => request.path.is_some(),
@@ -263,10 +286,11 @@ impl WriteRequest<'_> {
             WriteRequest::SetAcl(request) => request.path.is_some(),
             WriteRequest::Check(request) => request.path.is_some(),
             WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => true,
+            WriteRequest::Keeper(write) => write.has_paths(),
         }
     }
 
-    fn is_ephemeral_create(&self) -> bool {
+    pub(crate) fn is_ephemeral_create(&self) -> bool {
         let WriteRequest::Create { op, request } = self else { return false };
         matches!(op, CreateKind::Create | CreateKind::Create2)
             && create_flags::is_ephemeral(request.flags)
@@ -309,6 +333,7 @@ impl WriteRequest<'_> {
                 writes.len() == parts.len()
                     && writes.iter().zip(parts).all(|(write, part)| write.can_become(part))
             }
+            WriteRequest::Keeper(write) => write.can_become(txn),
         }
     }
 }
@@ -419,8 +444,17 @@ pub(crate) fn read_multi_into<'a>(
                 reads.push(ReadRequest::GetChildren(GetChildrenRequest::read(r)?));
                 continue;
             }
+            // A multi with Keeper's parts has a code of its own, where the dialect is spoken.
             Some(
-                OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
+                OpKind::Write(
+                    WriteKind::SetAcl
+                    | WriteKind::Multi
+                    | WriteKind::Reconfig
+                    | WriteKind::KeeperMulti
+                    | WriteKind::CheckNotExists
+                    | WriteKind::CreateIfNotExists
+                    | WriteKind::RemoveRecursive,
+                )
                 | OpKind::Read(_)
                 | OpKind::Control(_)
                 | OpKind::Internal(
@@ -446,8 +480,47 @@ pub(crate) fn read_multi_into<'a>(
     }
 }
 
+/// Returns the operations of a multi's writes, found by their lengths and without decoding them. It
+/// ends early in a body that cannot be read, which is refused when it is decoded.
+#[inline]
+pub(crate) fn part_ops(mut body: &[u8]) -> impl Iterator<Item = OpCode> {
+    /// Skips `before` bytes, and then a string or buffer.
+    #[inline]
+    fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
+        let (length, rest) = bytes.get(before..)?.split_first_chunk()?;
+        rest.get(i32::from_be_bytes(*length).max(0) as usize..)
+    }
+    /// A part has its type, whether it is the last, an error code, and then its path.
+    #[inline]
+    fn skip_part(op: OpCode, bytes: &[u8]) -> Option<&[u8]> {
+        let rest = skip(bytes, 9)?;
+        if op == OpCode::SET_DATA {
+            return skip(rest, 0)?.get(4..);
+        }
+        if matches!(
+            op,
+            OpCode::DELETE | OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::REMOVE_RECURSIVE
+        ) {
+            return rest.get(4..);
+        }
+        let (entries, mut rest) = skip(rest, 0)?.split_first_chunk()?;
+        for _ in 0..i32::from_be_bytes(*entries) {
+            rest = skip(skip(rest, 4)?, 0)?;
+        }
+        rest.get(if op == OpCode::CREATE_TTL { 12 } else { 4 }..)
+    }
+    std::iter::from_fn(move || {
+        let op = OpCode(i32::from_be_bytes(*body.first_chunk()?));
+        body = skip_part(op, body)?;
+        Some(op)
+    })
+}
+
 /// Decodes a create within a multi.
-fn read_create_of_multi<'a>(op: OpCode, r: &mut Reader<'a>) -> Result<WriteRequest<'a>, BadMulti> {
+pub(crate) fn read_create_of_multi<'a>(
+    op: OpCode,
+    r: &mut Reader<'a>,
+) -> Result<WriteRequest<'a>, BadMulti> {
     let WriteRequest::Create { op, mut request } = WriteRequest::read_or::<BadMulti>(op, r)? else {
         unreachable!("{op:?} creates")
     };
@@ -488,6 +561,9 @@ pub(crate) fn creates_ephemeral(op: OpCode, body: &[u8], max_length: i32) -> boo
             let Ok(MultiRequest::Writes(writes)) = read_multi(&mut r) else { return false };
             writes.iter().any(WriteRequest::is_ephemeral_create)
         }
+        Some(OpKind::Write(WriteKind::KeeperMulti | WriteKind::CreateIfNotExists)) => {
+            KeeperWrite::read(op, &mut r).is_ok_and(|write| write.creates_ephemeral())
+        }
         Some(
             OpKind::Write(
                 WriteKind::Delete
@@ -495,7 +571,9 @@ pub(crate) fn creates_ephemeral(op: OpCode, body: &[u8], max_length: i32) -> boo
                 | WriteKind::SetAcl
                 | WriteKind::Reconfig
                 | WriteKind::CreateContainer
-                | WriteKind::CreateTtl,
+                | WriteKind::CreateTtl
+                | WriteKind::CheckNotExists
+                | WriteKind::RemoveRecursive,
             )
             | OpKind::Read(_)
             | OpKind::Control(_)

@@ -15,7 +15,7 @@ use crate::slots::Extra;
 use crate::tree::{NewNode, ROOT, Tree, stat_of, utf16_length};
 use oxkeeper_proto::records::{Acl, Stat, StatPersisted};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Outline, Txn};
-use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, java_string, path};
+use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, java_string, keeper, path};
 use std::borrow::Cow;
 
 /// A change of one node, with the ACLs that decide which watchers may hear of it.
@@ -453,6 +453,7 @@ impl Tree {
         });
         let data_length = data.map_or(0, <[u8]>::len) as i64;
         self.data_size += path.length() + data_length;
+        self.note_keeper_flags(path);
         // The reply has the Stat before the next lines, which may rewrite the usage of a new quota.
         let created = stat_of(&stat, data_length as usize, 0, owner_kind);
         if parent_path.starts_with(quota::QUOTAS.as_bytes()) {
@@ -569,7 +570,15 @@ impl Tree {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
         self.data_size -= path.length() + data_length;
         self.remove(slot, path.bytes.len());
+        self.note_keeper_flags(path);
         data_length
+    }
+
+    #[inline]
+    fn note_keeper_flags(&mut self, path: NodePath<'_>) {
+        if path.bytes == keeper::FLAGS_PATH.as_bytes() {
+            self.keeper_flags_changes = self.keeper_flags_changes.wrapping_add(1);
+        }
     }
 
     /// Deletes the descendants of a node. Only a replay over a fuzzy snapshot deletes a node with

@@ -102,6 +102,8 @@ pub struct Tree {
     pub(crate) outliers: [Noted; Measure::ALL.len()],
     /// A snapshot is being loaded, whose contents come last.
     pub(crate) is_loading: bool,
+    /// See [`Tree::keeper_flags_changes`].
+    pub(crate) keeper_flags_changes: u32,
 }
 
 impl fmt::Debug for Tree {
@@ -155,6 +157,7 @@ impl Tree {
             near: Near::default(),
             outliers: Default::default(),
             is_loading: true,
+            keeper_flags_changes: 0,
         }
     }
 
@@ -272,6 +275,13 @@ impl Tree {
     /// Returns how many nodes with a time to live this tree has gained and lost.
     pub fn ttl_changes(&self) -> crate::TtlChanges {
         self.owners.ttl_changes
+    }
+
+    /// Returns a number that changes when a transaction creates or deletes the node at
+    /// [`oxkeeper_proto::keeper::FLAGS_PATH`]. To compare it is cheaper than to look the node up.
+    #[inline]
+    pub fn keeper_flags_changes(&self) -> u32 {
+        self.keeper_flags_changes
     }
 
     /// Returns the sessions by id, with their timeouts in milliseconds.
@@ -747,6 +757,14 @@ impl<'a> Node<'a> {
     /// Returns the names of the children, in any order.
     pub fn children(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.extra().into_iter().flat_map(|extra| extra.children.iter())
+    }
+
+    /// Returns the children with their names, in any order.
+    pub fn child_nodes(&self) -> impl Iterator<Item = (&'a str, Node<'a>)> + use<'a> {
+        let (tree, slot) = (self.tree, self.slot);
+        self.children().filter_map(move |name| {
+            Some((name, tree.node(tree.find_child(slot, name.as_bytes())?)))
+        })
     }
 
     /// Returns the names of some hundred children; `None` behind the last part. A child never

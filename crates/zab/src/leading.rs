@@ -85,6 +85,7 @@ impl Leading {
     /// Begins the role of a server that was elected. It ends unless a quorum has connected within
     /// `patience_ms`.
     pub fn begin(now_ms: u64, shared: &mut Shared, patience_ms: u64) -> Self {
+        shared.keeper_features = shared.options.keeper_features;
         shared
             .outputs
             .push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));

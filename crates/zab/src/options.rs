@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::quorum::Sid;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
@@ -68,6 +69,9 @@ pub struct PeerOptions {
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
     pub multi_address_enabled: bool,
+    /// The writes of ClickHouse Keeper's dialect that this server carries out if it leads, and
+    /// relays if it feeds observers.
+    pub keeper_features: Features,
     /// The last proposed configuration, if it is later than the one in force.
     pub last_seen: Option<Box<Config>>,
 }
@@ -101,6 +105,7 @@ impl PeerOptions {
             reconfig_enabled: false,
             standalone_enabled: true,
             multi_address_enabled: false,
+            keeper_features: Features::NONE,
             last_seen: None,
         }
     }

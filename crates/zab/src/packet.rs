@@ -6,6 +6,7 @@
 use crate::quorum::Sid;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_proto::jute::Write;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use std::fmt;
 
@@ -270,25 +271,34 @@ pub struct LeaderInfo {
     pub is_established: bool,
     /// Whether the leader's history holds that of the learner.
     pub answer: Answer,
+    /// The writes of ClickHouse Keeper's dialect that the learner may send on this link. Their byte
+    /// is left out if there are none, and earlier releases ignore it.
+    pub keeper_features: Features,
 }
 
 impl LeaderInfo {
     /// Reads the data of LEADERINFO; `None` from a leader that adds nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
         let added = data?.get(4..)?.strip_prefix(OURS)?;
-        let [was_member, is_established, answer, ..] = added else { return None };
+        let [was_member, is_established, answer, rest @ ..] = added else { return None };
         let answer = match answer {
             1 => Answer::Holds,
             2 => Answer::Lacks,
             _ => Answer::Unknown,
         };
-        Some(Self { was_member: *was_member != 0, is_established: *is_established != 0, answer })
+        Some(Self {
+            was_member: *was_member != 0,
+            is_established: *is_established != 0,
+            answer,
+            keeper_features: Features(rest.first().copied().unwrap_or(0)),
+        })
     }
 
     /// Writes the data of LEADERINFO.
     pub fn encode(&self) -> Bytes {
         let flags = [u8::from(self.was_member), u8::from(self.is_established), self.answer as u8];
-        Bytes::from([&PROTOCOL_VERSION.to_be_bytes()[..], OURS, &flags].concat())
+        let keeper = Some(self.keeper_features.0).filter(|features| *features != 0);
+        Bytes::from([&PROTOCOL_VERSION.to_be_bytes()[..], OURS, &flags, keeper.as_slice()].concat())
     }
 }
 
@@ -700,6 +710,18 @@ mod tests {
                     takes_leases: false
                 }
             );
+        }
+    }
+
+    #[test]
+    fn a_leader_names_the_writes_of_keeper_only_if_it_has_some() {
+        for (keeper_features, added) in [(Features::NONE, ""), (Features::WRITES, "38")] {
+            let answer = Answer::Holds;
+            let info =
+                LeaderInfo { was_member: true, is_established: false, answer, keeper_features };
+            let bytes = hex(&format!("00010000 6f786b6565706572 01 00 01 {added}"));
+            assert_eq!(info.encode(), bytes);
+            assert_eq!(LeaderInfo::decode(Some(&bytes)), Some(info));
         }
     }
 

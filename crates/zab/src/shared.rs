@@ -12,6 +12,7 @@ use crate::vitals::Vitals;
 use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
@@ -91,6 +92,8 @@ pub(crate) struct Shared {
     pub obstacle: Option<Obstacle>,
     /// The leader that has closed the last links without an answer, and their number.
     pub unanswered: Option<(Sid, u32)>,
+    /// See [`crate::Peer::keeper_features`].
+    pub keeper_features: Features,
     /// See [`crate::Peer::is_stalled`].
     pub is_stalled: bool,
     /// See [`crate::Peer::applicants`]. The members of the configuration bound it.
@@ -135,6 +138,7 @@ impl Shared {
             confirmed_ms: 0,
             obstacle: None,
             unanswered: None,
+            keeper_features: Features::NONE,
             is_stalled: false,
             applicants: BTreeMap::new(),
             counts: PeerCounts::default(),
@@ -453,7 +457,8 @@ impl Shared {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(past) = past else { return Bytes::from_static(&VERSION) };
         let answer = compare_histories(&self.history, past, is_established);
-        LeaderInfo { was_member: self.was_member(), is_established, answer }.encode()
+        let (was_member, keeper_features) = (self.was_member(), self.keeper_features);
+        LeaderInfo { was_member, is_established, answer, keeper_features }.encode()
     }
 
     /// Returns the number of a new outgoing link.

@@ -1310,7 +1310,8 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
     let says = |was_member, is_established| {
-        leader_says(5, LeaderInfo { was_member, is_established, answer: Answer::Unknown })
+        let (answer, keeper_features) = (Answer::Unknown, Default::default());
+        leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
     };
     let mut server = newcomer((z(2, 3), 2));
     server.hears(says(false, false));
@@ -1373,7 +1374,12 @@ fn a_learner_keeps_what_is_committed() {
     let member = || Durable { held, ..durable(z(2, 3), 2, 2) };
     let stays_out = ["close", "look: the leader's history lacks what is committed here", "barrier"];
     let mut server = learner(member());
-    let lacks = LeaderInfo { was_member: true, is_established: true, answer: Answer::Lacks };
+    let lacks = LeaderInfo {
+        was_member: true,
+        is_established: true,
+        answer: Answer::Lacks,
+        keeper_features: Default::default(),
+    };
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
     server.done();
     // The server does not follow it again, though the others do.

@@ -56,6 +56,14 @@ options! {
         status: Supported(ByKey),
     }
 
+    /// Offers ClickHouse the extra operations of ClickHouse Keeper, with which it needs far fewer
+    /// requests. Other clients go on speaking ZooKeeper's protocol. Set it on all members: the extra
+    /// writes are offered only while the leader has it too. (Oxkeeper only.)
+    "oxkeeper.clickhouse.enabled" => {
+        place: FileOrProperty, kind: Bool, default: "false",
+        status: Supported(Set(|c, v| c.clients.clickhouse_enabled = v.bool())),
+    }
+
     /// Every port that would listen on all addresses listens on IPv4 addresses only.
     "java.net.preferIPv4Stack" => {
         place: BareProperty, kind: Bool, default: "false",

@@ -129,7 +129,7 @@ impl InFlight {
     /// # Panics
     /// No client of this server waits for it.
     pub fn into_write(self) -> Write {
-        let Origin { connection, session, xid, op, before, received_ms } =
+        let Origin { connection, session, xid, op, before, received_ms, .. } =
             self.origin.expect("a client waits for it");
         let identities = self.identities.unwrap_or_default();
         Write { connection, session, xid, op, body: self.body, identities, before, received_ms }

@@ -111,6 +111,7 @@ impl Core {
         }
         self.clients.touched.clear();
         self.count_ephemerals(tree);
+        self.review_dialect(tree);
     }
 }
 
@@ -171,6 +172,9 @@ impl Core {
             }
             Some(OpKind::Write(_)) => match self.check_forwarded_session(link, session) {
                 Err(error) => self.propose_error(now, session, cxid, error, None),
+                Ok(()) if op.is_keepers() && !self.leader_knows(op, body) => {
+                    self.propose_error(now, session, cxid, ErrorCode::UNIMPLEMENTED, None)
+                }
                 Ok(()) => {
                     let identities: Vec<Identity> =
                         auth.iter().map(|a| Identity::new(&a.0, &a.1)).collect();
@@ -264,6 +268,7 @@ impl Core {
             op: OpCode::CREATE_SESSION,
             before: Vec::new(),
             received_ms: now.mono_ms,
+            request: None,
         };
         self.propose_session(now, session, 0, timeout_ms, Some(origin));
     }
@@ -355,7 +360,8 @@ impl Core {
     /// Handles a write of a client of this server.
     pub(super) fn write(&mut self, now: Now, tree: &Tree, write: Write) {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let origin = Origin { connection, session, xid, op, before, received_ms };
+        let request = op.is_keepers().then(|| Box::new(body.clone()));
+        let origin = Origin { connection, session, xid, op, before, received_ms, request };
         match self.sessions.get(session).or_else(|| self.local.get(session)) {
             Some(s) if s.owner != Some(Owner::Connection(connection)) => {
                 // The session has moved to another connection, so this one is closed.
@@ -451,8 +457,11 @@ impl Core {
         if let Some(reason) = self.overlay.refusal.take() {
             self.log_refusal(now, session, reason);
         }
-        if let Ok(WriteRequest::Multi(writes)) = request {
-            self.spare_writes.give_back(writes);
+        match request {
+            Ok(WriteRequest::Multi(writes)) => self.spare_writes.give_back(writes),
+            // A removal that fails changes nothing, and has taken its time all the same.
+            Ok(WriteRequest::Keeper(_)) => self.work += std::mem::take(&mut self.overlay.searched),
+            _ => {}
         }
         let plan = self.overlay.take_plan(tree, write.op == OpCode::MULTI);
         self.propose(now, zxid, payload, InFlight::proposed(session, zxid, origin, plan));
@@ -467,13 +476,13 @@ impl Core {
         write: &ClientWrite<'_>,
         request: &WriteRequest<'_>,
     ) -> Result<Bytes, ErrorCode> {
-        let ClientWrite { session, cxid, op, body: _, identities } = *write;
+        let ClientWrite { session, cxid, identities, .. } = *write;
         self.encoder.begin(&TxnHeader {
             client_id: session.0,
             cxid,
             zxid: zxid.0,
             time: now.wall_ms,
-            kind: op.0,
+            kind: request.txn_type().0,
         });
         let full_budget = self.full_ephemeral_budget();
         let budget_before = self.ephemeral_budgets.get(&session).copied().unwrap_or(full_budget);

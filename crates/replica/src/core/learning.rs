@@ -55,6 +55,7 @@ impl Core {
             op: OpCode::CREATE_SESSION,
             before: Vec::new(),
             received_ms: now.mono_ms,
+            request: None,
         };
         self.send_request(body.into(), None, origin, Awaits::Forwarded);
     }
@@ -130,7 +131,8 @@ impl Core {
     /// end a Java leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
-        let origin = Origin { connection, session, xid, op, before, received_ms };
+        let request = op.is_keepers().then(|| Box::new(body.clone()));
+        let origin = Origin { connection, session, xid, op, before, received_ms, request };
         let attached = match self.local.get(session) {
             Some(local) => local.connection(),
             None => self.clients.connection(session),
@@ -139,6 +141,9 @@ impl Core {
             // The session has moved to another connection, so this one is closed.
             self.answer(ErrorCode::SESSION_MOVED, origin);
             return self.close(connection);
+        }
+        if op.is_keepers() && !self.leader_knows(op, &body) {
+            return self.withhold(origin);
         }
         if !can_be_decoded(op, &body, self.options.max_length) {
             warn!("Failed to process a request of session {session}: it cannot be decoded");

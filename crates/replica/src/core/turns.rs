@@ -1,11 +1,12 @@
 //! Heavy writes take turns, so that neither the core nor a reactor is held for long, and light
 //! writes of other clients do not wait behind all of them.
 //!
-//! Work is counted in znodes. A write is *heavy* if it changes many: a large `multi`, or the close
-//! of a session with ephemerals. It waits in a queue of its connection if a slice of such work was
-//! done since the last tick or sync of the log, or if the *window* of unanswered heavy writes is
-//! full. The window also bounds the pending changes, and what a learner can send its leader at
-//! once. Each [`Input::Tick`] takes one slice, from one connection after the other.
+//! Work is counted in znodes. A write is *heavy* if it changes many: a large `multi`, a recursive
+//! removal, or the close of a session with ephemerals. It waits in a queue of its connection if a
+//! slice of such work was done since the last tick or sync of the log, or if the *window* of
+//! unanswered heavy writes is full. The window also bounds the pending changes, and what a learner
+//! can send its leader at once. Each [`Input::Tick`] takes one slice, from one connection after the
+//! other.
 //!
 //! To the rest of the core, a write that has waited is one that its front has read late. Two rules
 //! keep that true:
@@ -16,9 +17,9 @@
 //! Requests of learners never wait here. A learner relies on their order across its connections,
 //! and on a `sync` flushing all that it has sent before.
 
-use super::{Core, Input, Role};
+use super::{Core, Input, Role, keeper};
 use crate::commits::BYTES_PER_ZNODE;
-use crate::request::{ConnId, Now, Write};
+use crate::request::{ConnId, Now, Write, part_ops};
 use oxkeeper_proto::OpCode;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_tree::Tree;
@@ -114,6 +115,7 @@ impl Core {
             Input::Write(write) => {
                 self.turns.count > 0
                     || write.op == OpCode::CLOSE_SESSION
+                    || write.op.is_keepers()
                     || write.body.len()
                         >= self.slices.heavy
                             * if write.op == OpCode::MULTI { PART_BYTES } else { BYTES_PER_ZNODE }
@@ -212,9 +214,12 @@ impl Core {
 
     fn weight(&self, tree: &Tree, input: &Input) -> usize {
         let of_write = |write: &Write| match write.op {
-            OpCode::MULTI => 1 + count_parts(&write.body) + write.body.len() / BYTES_PER_ZNODE,
+            OpCode::MULTI => 1 + part_ops(&write.body).count() + write.body.len() / BYTES_PER_ZNODE,
             // The request has a few bytes, so a front lets many of them into one turn.
             OpCode::CLOSE_SESSION => 1 + 2 * self.ephemeral_count(tree, write.session),
+            op if op.is_keepers() => {
+                keeper::weight(tree, op, &write.body) + write.body.len() / BYTES_PER_ZNODE
+            }
             _ => 1 + write.body.len() / BYTES_PER_ZNODE,
         };
         match input {
@@ -223,35 +228,4 @@ impl Core {
             _ => 1,
         }
     }
-}
-
-/// Counts the parts of a `multi` by their lengths, without decoding them. A body that cannot be
-/// read is refused later, so any number will do for it.
-fn count_parts(mut body: &[u8]) -> usize {
-    /// Skips `before` bytes, and then a string or buffer.
-    fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
-        let (length, rest) = bytes.get(before..)?.split_first_chunk()?;
-        rest.get(i32::from_be_bytes(*length).max(0) as usize..)
-    }
-    /// A part has its type, whether it is the last, an error code, and then its path.
-    fn skip_part(bytes: &[u8]) -> Option<&[u8]> {
-        let (op, rest) = (OpCode(i32::from_be_bytes(*bytes.first_chunk()?)), skip(bytes, 9)?);
-        if op == OpCode::DELETE || op == OpCode::CHECK {
-            return rest.get(4..);
-        }
-        let rest = skip(rest, 0)?;
-        if op == OpCode::SET_DATA {
-            return rest.get(4..);
-        }
-        let (entries, mut rest) = rest.split_first_chunk()?;
-        for _ in 0..i32::from_be_bytes(*entries) {
-            rest = skip(skip(rest, 4)?, 0)?;
-        }
-        rest.get(if op == OpCode::CREATE_TTL { 12 } else { 4 }..)
-    }
-    let mut count = 0;
-    while let Some(rest) = skip_part(body) {
-        (body, count) = (rest, count + 1);
-    }
-    count
 }

@@ -116,8 +116,14 @@ impl Front {
     pub(super) fn reserve(&mut self, tree: &Tree, slot: u32, op: ReadKind, body: &[u8]) {
         let Connection { session, unanswered, .. } = &mut self.connections[slot as usize];
         // The writes in front of it may make a list longer than it is now.
-        let has_list =
-            matches!(op, ReadKind::GetChildren | ReadKind::GetChildren2 | ReadKind::MultiRead);
+        let has_list = matches!(
+            op,
+            ReadKind::GetChildren
+                | ReadKind::GetChildren2
+                | ReadKind::MultiRead
+                | ReadKind::FilteredList
+                | ReadKind::KeeperMultiRead
+        );
         let growth_bytes = if has_list { unanswered.heavy_bytes } else { 0 };
         let reply_bytes = forecast::reply_bytes(tree, *session, op.into(), body) + growth_bytes;
         if body.len() + reply_bytes < RESERVED_FROM_BYTES {

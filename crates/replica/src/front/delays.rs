@@ -200,7 +200,10 @@ impl Front {
             (op.is_read() || op.is_write())
                 && !matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
         };
-        let Some((op, body)) = split(frame).filter(|(op, _)| is_counted(*op)) else { return false };
+        let Some((op, body)) = split(frame) else { return false };
+        let Some(op) = self.meaning(slot, op, body).filter(|op| is_counted(*op)) else {
+            return false;
+        };
         self.find_usages(tree, slot, op, body);
         let most_ms = self.longest_wait_ms(slot);
         let connection = &mut self.connections[slot as usize];
@@ -216,7 +219,8 @@ impl Front {
         wait_ms > 0
     }
 
-    /// Fills [`Rules::usages`]. Each operation of a multi counts, with an equal share of its bytes.
+    /// Fills [`Rules::usages`]. Each operation of a multi counts, with an equal share of its bytes,
+    /// and a recursive removal counts once for each znode.
     fn find_usages(&mut self, tree: &Tree, slot: u32, op: OpCode, body: &[u8]) {
         let Rules { version, all, of_paths, usages, .. } = &mut self.rules;
         let connection = &mut self.connections[slot as usize];
@@ -233,8 +237,8 @@ impl Front {
             return;
         }
         let mut count = 0;
-        forecast::operations(op, body, |op, path| {
-            count += 1;
+        forecast::weighed_operations(Some(tree), op, body, |op, path, znodes| {
+            count += znodes as u64;
             let of_path = of_paths.iter().filter(|at| all[**at].rule.subject.covers_path(path));
             for &at in own.iter().chain(of_path) {
                 let found =
@@ -243,7 +247,7 @@ impl Front {
                         usages.len() - 1
                     });
                 let usage = &mut usages[found].1;
-                *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += 1;
+                *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += znodes as u64;
                 if all[at].rule.bytes.is_some() {
                     let payload_bytes = match op {
                         OpCode::GET_EPHEMERALS => forecast::reply_bytes(tree, session, op, body),

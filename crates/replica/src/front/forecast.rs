@@ -1,7 +1,9 @@
 //! What a request is going to cost, judged before it is carried out: the paths of its operations,
 //! and the length of their replies in the present tree.
 
-use crate::request::{MultiRequest, ReadRequest, WriteRequest, read_multi};
+use crate::keeper::subtree::removal_weight;
+use crate::keeper::{KeeperWrite, Part, read_reads};
+use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_proto::{OpCode, Reader, SessionId};
 use oxkeeper_tree::Tree;
 
@@ -13,7 +15,40 @@ const LONGEST_DECODED_BYTES: usize = 16 << 10;
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
 /// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
 pub(super) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
-    let mut r = Reader::with_max_length(body, i32::MAX);
+    weighed_operations(None, op, body, |op, path, _| each(op, path));
+}
+
+/// Does the same as [`operations`], with the number of znodes of each. That is 1 for all but a
+/// recursive removal in the given tree.
+pub(super) fn weighed_operations(
+    tree: Option<&Tree>,
+    op: OpCode,
+    body: &[u8],
+    mut each: impl FnMut(OpCode, &str, usize),
+) {
+    let reader = || Reader::with_max_length(body, i32::MAX);
+    if op.is_keepers()
+        && op.is_write()
+        && let Ok(write) = KeeperWrite::read(op, &mut reader())
+    {
+        for part in &write.parts {
+            let znodes = match (part, tree) {
+                (Part::RemoveRecursive(request), Some(tree)) => removal_weight(tree, request),
+                _ => 1,
+            };
+            each(op, part.path().unwrap_or_default(), znodes);
+        }
+    } else if op == OpCode::KEEPER_MULTI_READ
+        && let Ok(reads) = read_reads(&mut reader())
+        && !reads.is_empty()
+    {
+        reads.iter().for_each(|read| each(read.op, read.path.as_deref().unwrap_or_default(), 1));
+    } else {
+        plain_operations(op, reader(), |op, path| each(op, path, 1));
+    }
+}
+
+fn plain_operations(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, &str)) {
     if op.has_path() {
         return each(op, r.ustring().ok().flatten().as_deref().unwrap_or_default());
     }
@@ -28,17 +63,7 @@ pub(super) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &
             }
         }
         Some(Ok(MultiRequest::Writes(writes))) if op == OpCode::MULTI && !writes.is_empty() => {
-            for write in &writes {
-                let path = match write {
-                    WriteRequest::Create { request, .. } => request.path.as_deref(),
-                    WriteRequest::Delete(request) => request.path.as_deref(),
-                    WriteRequest::SetData(request) => request.path.as_deref(),
-                    WriteRequest::SetAcl(request) => request.path.as_deref(),
-                    WriteRequest::Check(request) => request.path.as_deref(),
-                    WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => None,
-                };
-                each(op, path.unwrap_or_default());
-            }
+            writes.iter().for_each(|write| each(op, write.path().unwrap_or_default()));
         }
         _ => each(op, ""),
     }
@@ -48,7 +73,8 @@ pub(super) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &
 pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
     let bytes = match op {
         OpCode::GET_DATA => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
-        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => {
+        // A filter may shorten the reply, and not the work for it.
+        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST => {
             tree.get(path).map(|node| tree.listed_bytes(node.id()))
         }
         OpCode::GET_ACL => tree.get(path).map(|node| {
@@ -67,7 +93,9 @@ pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u
             let (count, path_bytes) = tree.ephemerals_of(session);
             4 * count + path_bytes
         }
-        OpCode::MULTI_READ if body.len() > LONGEST_DECODED_BYTES => UNKNOWN_BYTES,
+        OpCode::MULTI_READ | OpCode::KEEPER_MULTI_READ if body.len() > LONGEST_DECODED_BYTES => {
+            UNKNOWN_BYTES
+        }
         // Each short path may bring an event.
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => 4 * body.len(),
         _ => {

@@ -52,12 +52,23 @@ impl Front {
             );
             return Flow::Drop;
         };
-        let op = OpCode(kind);
-        let body = r.rest();
+        let (mut op, mut body) = (OpCode(kind), r.rest());
         if !self.schemes.admits(&self.connections[slot as usize].identities)
             && !matches!(op, OpCode::AUTH | OpCode::SASL)
         {
             return self.refuse_stranger(context, xid);
+        }
+        let flags;
+        if self.may_be_keepers(slot, op, body) {
+            let Some(translated) = self.translate(context, op, body) else {
+                return self.refuse_unknown(context, xid, op);
+            };
+            op = translated;
+            if op == OpCode::KEEPER_FLAGS {
+                // The answer is decided now, although the read may be parked.
+                flags = [self.keeper_mark(slot).0];
+                body = &flags;
+            }
         }
         if self.service == Service::ReadOnly && self.needs_leader(op) {
             self.touch_for(context);
@@ -85,15 +96,18 @@ impl Front {
                 self.pace.spend(COSTLY);
                 self.sasl(context, xid, &mut r)
             }
-            Some(OpKind::Internal(_)) | None => {
-                warn!("Received packet at server of unknown type {kind}");
-                frame::header(context.out, xid, -1, ErrorCode::UNIMPLEMENTED);
-                self.stats.add_size(HEADER_BYTES);
-                self.count_sent(slot);
-                self.connections[slot as usize].stage = Stage::Closing;
-                Flow::Close
-            }
+            Some(OpKind::Internal(_)) | None => self.refuse_unknown(context, xid, op),
         }
+    }
+
+    #[cold]
+    fn refuse_unknown(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode) -> Flow {
+        warn!("Received packet at server of unknown type {}", op.0);
+        frame::header(context.out, xid, -1, ErrorCode::UNIMPLEMENTED);
+        self.stats.add_size(HEADER_BYTES);
+        self.count_sent(context.slot);
+        self.connections[context.slot as usize].stage = Stage::Closing;
+        Flow::Close
     }
 
     /// Keeps the session of a request alive. A delayed one has done that when it arrived.

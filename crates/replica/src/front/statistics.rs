@@ -249,7 +249,8 @@ impl Front {
         wait: Wait,
     ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
-        if bytes >= LONG_REPLY_BYTES {
+        // ClickHouse does not have the limit of Java's client.
+        if bytes >= LONG_REPLY_BYTES && self.keeper_mark(slot).is_empty() {
             self.note_long_reply(slot, answers.op, request, bytes);
         }
         self.stats.response_bytes += bytes as u64;

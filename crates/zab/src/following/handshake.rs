@@ -130,6 +130,8 @@ impl Following {
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_ours = info.is_some();
+        let of_upstream = info.map(|info| info.keeper_features).unwrap_or_default();
+        shared.keeper_features = of_upstream & shared.options.keeper_features;
         self.was_upstream_member =
             info.map_or(shared.heard.leader_epoch > 0, |info| info.was_member);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);

@@ -6,6 +6,7 @@ use crate::feeding::Feeding;
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
 use crate::vitals::Vitals;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{Standing, Zxid};
 use std::sync::Arc;
 
@@ -51,6 +52,12 @@ impl Peer {
     pub fn settles_by_sync(&self) -> bool {
         self.settles_requests()
             && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
+    }
+
+    /// The writes of ClickHouse Keeper's dialect that this member, its leader and any observer
+    /// master between them all know, in the present or last role. They cannot change within a role.
+    pub fn keeper_features(&self) -> Features {
+        self.shared.keeper_features
     }
 
     /// Returns by which link a leader knows the member at the other end of `link`: the first one in

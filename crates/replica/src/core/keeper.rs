@@ -1,0 +1,76 @@
+//! The core's part of Keeper's dialect ([`crate::keeper`]): it tells the fronts what the leader can
+//! carry out, and sends no leader anything else (`only-to-speakers`).
+
+use super::{Core, Role};
+use crate::apply::Origin;
+use crate::keeper::{Dialect, KeeperWrite, warn_of_real_flags};
+use log::{info, warn};
+use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::{ErrorCode, OpCode, Reader};
+use oxkeeper_tree::Tree;
+use std::sync::Arc;
+
+impl Core {
+    /// Gives the core the state of the dialect, which it shares with the fronts. Without this call
+    /// the dialect is off. A member also needs [`oxkeeper_zab::PeerOptions::keeper_features`].
+    pub fn speak(&mut self, dialect: Arc<Dialect>) {
+        self.dialect = dialect;
+        self.dialect.set_leader(self.features_of_leader());
+    }
+
+    /// Publishes what the leader of a new role can carry out. The fronts read it when they are told
+    /// to serve.
+    pub(super) fn review_dialect(&self, tree: &Tree) {
+        let features = self.features_of_leader();
+        self.dialect.set_leader(features);
+        let is_off = warn_of_real_flags(tree) || !self.dialect.is_enabled();
+        if !is_off && features.is_some_and(|features| !features.contains(Features::WRITES)) {
+            warn!(
+                "ClickHouse is offered only the feature flags for reads, since server {} does not \
+                 speak Keeper's dialect. Run Oxkeeper with oxkeeper.clickhouse.enabled=true on all \
+                 members",
+                self.zab.upstream().map_or(0, |sid| sid.0)
+            );
+        }
+    }
+
+    fn features_of_leader(&self) -> Option<Features> {
+        match self.role {
+            Role::Leading if self.dialect.is_enabled() => Some(Features::WRITES),
+            Role::Leading => Some(Features::NONE),
+            Role::Learning(_) => Some(self.zab.keeper_features()),
+            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => None,
+        }
+    }
+
+    /// Returns whether the leader can carry out one of Keeper's writes.
+    #[cold]
+    pub(super) fn leader_knows(&self, op: OpCode, body: &[u8]) -> bool {
+        self.features_of_leader().is_some_and(|known| {
+            !known.is_empty() && known.contains(KeeperWrite::features(op, body))
+        })
+    }
+
+    /// Closes the connection of a write that the leader does not know.
+    ///
+    /// The front closes it too, but may have submitted the write before it has heard of this leader.
+    /// ZooKeeper's leader would drop the write without a transaction, and the learner would wait for
+    /// that with all its other clients' writes. The session is taken from the connection, so that no
+    /// write behind this one is carried out in its place.
+    #[cold]
+    pub(super) fn withhold(&mut self, origin: Origin) {
+        let Origin { session, connection, .. } = origin;
+        info!("Closing the connection of session {session}: the leader does not know its request");
+        self.clients.remove(session);
+        self.local.attach(session, None);
+        self.answer(ErrorCode::UNIMPLEMENTED, origin);
+        self.close(connection);
+    }
+}
+
+/// Returns about how many znodes one of Keeper's writes changes or looks at.
+#[inline(never)]
+pub(super) fn weight(tree: &Tree, op: OpCode, body: &[u8]) -> usize {
+    let write = KeeperWrite::read(op, &mut Reader::with_max_length(body, i32::MAX));
+    write.map_or(1, |write| write.weight(tree))
+}

@@ -1,0 +1,62 @@
+//! Makes the audit lines of Keeper's writes. They are the lines that ZooKeeper has for the same
+//! changes, so a search for the path of a znode also finds its removal with a subtree.
+
+use super::request::{KeeperWrite, Part};
+use crate::audit::{AuditLine, create_mode, mode_in_multi};
+use crate::request::WriteRequest;
+use oxkeeper_proto::txn::{LoggedTxn, Txn};
+
+/// Returns the lines of a request. `payload` is its transaction if it has succeeded, and `line`
+/// makes a line of the operation and whether it has succeeded.
+pub(crate) fn lines(
+    request: &KeeperWrite<'_>,
+    payload: Option<&[u8]>,
+    line: impl Fn(&'static str, bool) -> AuditLine,
+) -> Vec<AuditLine> {
+    let logged = payload.and_then(|payload| LoggedTxn::read(payload).ok());
+    let Some(LoggedTxn { txn: Txn::Multi(entries), .. }) = logged else {
+        return failure(request, line).into_iter().collect();
+    };
+    let counts = request.count_entries(&entries).unwrap_or_default();
+    let parts = request.parts.iter().zip(counts);
+    let parts = parts.flat_map(|(part, count)| std::iter::repeat_n(part, count));
+    let of_entry = |(part, entry): (&Part<'_>, &Txn<'_>)| {
+        let (operation, path) = match entry {
+            Txn::Delete(delete) => ("delete", delete.path.as_deref()),
+            Txn::SetData(set) => ("setData", set.path.as_deref()),
+            _ => ("create", Some(entry.new_node()?.path)),
+        };
+        Some(AuditLine { path: path.map(Into::into), mode: mode(part), ..line(operation, true) })
+    };
+    parts.zip(&entries).filter_map(of_entry).collect()
+}
+
+fn failure(
+    request: &KeeperWrite<'_>,
+    line: impl Fn(&'static str, bool) -> AuditLine,
+) -> Option<AuditLine> {
+    if request.is_multi {
+        return Some(line("multiOperation", false));
+    }
+    let part = request.parts.first()?;
+    let operation = match part {
+        Part::CreateIfNotExists(_) => "create",
+        Part::RemoveRecursive(_) => "delete",
+        // ZooKeeper audits no check.
+        Part::CheckNotExists(_) | Part::Plain(_) => return None,
+    };
+    Some(AuditLine {
+        path: part.path().map(Into::into),
+        mode: mode(part),
+        ..line(operation, false)
+    })
+}
+
+/// Returns the kind of znode that a part creates.
+fn mode(part: &Part<'_>) -> Option<&'static str> {
+    match part {
+        Part::Plain(WriteRequest::Create { op, request }) => mode_in_multi(*op, request.flags),
+        Part::CreateIfNotExists(WriteRequest::Create { request, .. }) => create_mode(request.flags),
+        _ => None,
+    }
+}

@@ -1,0 +1,148 @@
+//! ClickHouse Keeper's dialect of the protocol (`oxkeeper.clickhouse.enabled`).
+//!
+//! ClickHouse reads the znode [`FLAGS_PATH`] when it connects. The front answers that read itself
+//! and *marks* the connection with the flags of its answer. Only a marked connection speaks the
+//! dialect. Where the dialect changes what one of ZooKeeper's codes means, the front replaces the
+//! code, so that nothing behind the front needs to know the mark.
+//!
+//! | module | content |
+//! |---|---|
+//! | this one | which flags are offered |
+//! | `front::keeper` | the mark, the translation of codes, handshakes of other versions |
+//! | `read` | filtered lists and the wider multi-read |
+//! | `request` | decodes writes, and recognises their transactions |
+//! | `prepare`, `subtree` | make plain transactions of writes |
+//! | `reply`, `audit` | make replies and audit lines of these transactions |
+//! | `core::keeper` | what the leader can carry out |
+//!
+//! `docs/internals/requests.md` has the invariants.
+
+pub(crate) mod audit;
+mod prepare;
+mod read;
+pub(crate) mod reply;
+mod request;
+pub(crate) mod subtree;
+
+pub use read::{ReadPart, read_reads};
+pub use request::{KeeperWrite, Part};
+
+use log::{info, warn};
+use oxkeeper_proto::keeper::{FLAGS_PATH, Features, REAL_FLAGS_CAUSE, REAL_FLAGS_REMEDY};
+use oxkeeper_proto::{OpCode, ReadKind};
+use oxkeeper_tree::Tree;
+use std::sync::{Mutex, PoisonError};
+
+/// The body of the `getData` by which ClickHouse asks for the flags: [`FLAGS_PATH`] and no watch.
+pub(crate) const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
+
+/// Whether a server speaks the dialect, and what its leader can carry out. The core writes it, and
+/// the fronts read it when a client asks for the flags.
+#[derive(Debug, Default)]
+pub struct Dialect {
+    is_enabled: bool,
+    /// The writes that the present or last leader knows. `None` before the first leader, and in
+    /// read-only mode.
+    of_leader: Mutex<Option<Features>>,
+}
+
+/// The flags that a client gets now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The flags.
+    pub features: Features,
+    /// Why these are not all.
+    pub hindrance: Option<Hindrance>,
+}
+
+/// Why flags are not offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The option is off, so there are none.
+    Disabled,
+    /// The tree has a znode at [`FLAGS_PATH`], so there are none.
+    RealNode,
+    /// There has been no leader yet, or only reads are served. Only flags for reads are offered.
+    NoLeader,
+    /// The leader, or the observer master that feeds this server, does not speak the dialect. Only
+    /// flags for reads are offered.
+    Leader,
+}
+
+impl Dialect {
+    /// Creates the state of a server that has no leader yet.
+    pub fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, ..Self::default() }
+    }
+
+    /// Returns whether the option is on.
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Returns the flags that a client gets now. During an election those of the last leader stay
+    /// on offer.
+    pub fn offer(&self, tree: &Tree) -> Offer {
+        let (features, hindrance) = if !self.is_enabled {
+            (Features::NONE, Some(Hindrance::Disabled))
+        } else if has_real_flags(tree) {
+            (Features::NONE, Some(Hindrance::RealNode))
+        } else {
+            let features = self.under_leader();
+            let hindrance = match self.of_leader() {
+                None => Some(Hindrance::NoLeader),
+                Some(_) => (features != Features::ALL).then_some(Hindrance::Leader),
+            };
+            (features, hindrance)
+        };
+        Offer { features, hindrance }
+    }
+
+    /// Returns the flags that can be kept as far as the leader decides.
+    pub(crate) fn under_leader(&self) -> Features {
+        Features::READS | self.of_leader().unwrap_or_default() & Features::WRITES
+    }
+
+    fn of_leader(&self) -> Option<Features> {
+        *self.of_leader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_leader(&self, features: Option<Features>) {
+        *self.of_leader.lock().unwrap_or_else(PoisonError::into_inner) = features;
+    }
+}
+
+/// Returns whether the tree has a znode where ClickHouse looks for the flags.
+pub fn has_real_flags(tree: &Tree) -> bool {
+    tree.get(FLAGS_PATH).is_some()
+}
+
+/// Warns if the tree has such a znode, and returns whether it does. ClickHouse believes it on any
+/// server, so the option does not matter.
+pub(crate) fn warn_of_real_flags(tree: &Tree) -> bool {
+    let exists = has_real_flags(tree);
+    if exists {
+        warn!("{REAL_FLAGS_CAUSE}. {REAL_FLAGS_REMEDY}");
+    }
+    exists
+}
+
+/// Logs that such a znode was created or deleted, and returns whether it exists now.
+#[cold]
+pub(crate) fn log_change_of_real_flags(tree: &Tree) -> bool {
+    let exists = warn_of_real_flags(tree);
+    if !exists {
+        info!("The znode {FLAGS_PATH} was deleted, and no longer misleads ClickHouse");
+    }
+    exists
+}
+
+/// Returns the operation and the body of a read as its client has sent it, before the front
+/// translated it.
+pub fn as_sent(op: ReadKind, body: &[u8]) -> (OpCode, &[u8]) {
+    match op.into() {
+        OpCode::KEEPER_FLAGS => (OpCode::GET_DATA, FLAGS_REQUEST),
+        OpCode::KEEPER_MULTI_READ => (OpCode::MULTI_READ, body),
+        op => (op, body),
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds the znodes of a recursive removal, with bounded work.
+//!
+//! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
+//! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of one
+//! request share an [`Allowance`] of bytes. Beyond it they fail with NotEmpty, like one beyond the
+//! limit of its request, and ClickHouse then deletes the subtree piece by piece.
+
+use super::request::{KeeperWrite, Part};
+use crate::prepare::Preparation;
+use crate::refusals::Reason;
+use oxkeeper_proto::keeper::RemoveRecursiveRequest;
+use oxkeeper_proto::{ErrorCode, perms};
+use oxkeeper_tree::Tree;
+use std::collections::BTreeSet;
+
+/// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
+/// grow with that option, because a learner may have kept the default, and because it also bounds
+/// how long a removal holds the core and the tree.
+const MOST_BYTES: usize = 512 << 10;
+/// The bytes of a delete besides its path: its type, its length and that of the path.
+const ENTRY_BYTES: usize = 12;
+/// The most znodes that fit into [`MOST_BYTES`], with the shortest paths.
+const MOST_ZNODES: usize = MOST_BYTES / (ENTRY_BYTES + 2);
+/// The search may look at this many times the bytes that it may remove. It looks at a znode in vain
+/// if its deletion is pending, or if it is both pending and in the tree.
+const SEARCHED_FACTOR: usize = 8;
+
+/// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
+/// is `jute.maxbuffer` with its extra, which is as much again by default.
+pub(crate) fn most_bytes(max_length_bytes: usize) -> usize {
+    MOST_BYTES.min(max_length_bytes / 4)
+}
+
+/// What the removals of one request may still use.
+pub(super) struct Allowance {
+    removed_bytes: usize,
+    searched_bytes: usize,
+}
+
+impl Allowance {
+    pub fn new(max_length_bytes: usize) -> Self {
+        let removed_bytes = most_bytes(max_length_bytes);
+        Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MOST_BYTES }
+    }
+}
+
+/// Takes the bytes of a delete with such a path; `None` if fewer are left.
+fn take(left_bytes: &mut usize, path_bytes: usize) -> Option<()> {
+    *left_bytes = left_bytes.checked_sub(ENTRY_BYTES + path_bytes)?;
+    Some(())
+}
+
+impl Preparation<'_> {
+    /// Returns the paths of a subtree after all pending changes, parents first. There are none if
+    /// its root is missing.
+    ///
+    /// # Errors
+    /// The client may not delete the children of one of them, or they are more than `limit` or
+    /// than the allowance.
+    pub(super) fn subtree(
+        &mut self,
+        root: &str,
+        limit: usize,
+        allowance: &mut Allowance,
+    ) -> Result<Vec<String>, ErrorCode> {
+        let (mut paths, mut next) = (vec![root.to_owned()], 0);
+        while let Some(path) = paths.get(next) {
+            let Some(node) = self.overlay.get(self.tree, path) else {
+                debug_assert_eq!(next, 0, "a child was found that does not exist");
+                return Ok(Vec::new());
+            };
+            let count = usize::try_from(node.child_count).unwrap_or(0);
+            if count > 0 {
+                self.permit(&node, perms::DELETE)?;
+            }
+            if paths.len() + count > limit {
+                return Err(ErrorCode::NOT_EMPTY);
+            }
+            let is_allowed = next > 0 || take(&mut allowance.removed_bytes, path.len()).is_some();
+            let children = is_allowed.then(|| self.children(path, count, allowance)).flatten();
+            paths.extend(children.ok_or_else(|| self.refuse(Reason::Removal))?);
+            next += 1;
+        }
+        Ok(paths)
+    }
+
+    /// Returns the paths of the `count` children that a znode has after all pending changes; `None`
+    /// if they exceed the allowance.
+    fn children(
+        &mut self,
+        parent: &str,
+        count: usize,
+        allowance: &mut Allowance,
+    ) -> Option<BTreeSet<String>> {
+        let mut found = BTreeSet::new();
+        if count == 0 {
+            return Some(found);
+        }
+        if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > allowance.removed_bytes {
+            return None;
+        }
+        self.overlay.index_children();
+        let (tree, overlay) = (self.tree, &*self.overlay);
+        // Either may name a child that is deleted since, and both may name the same one: the
+        // overlay learns late what the tree has applied.
+        let committed = tree.get(parent).into_iter().flat_map(|node| node.children());
+        let mut searched = 0;
+        let is_complete = overlay.pending_children(parent).chain(committed).find_map(|name| {
+            searched += 1;
+            let path_bytes = parent.len() + 1 + name.len();
+            if take(&mut allowance.searched_bytes, path_bytes).is_none() {
+                return Some(false);
+            }
+            let path = format!("{parent}/{name}");
+            let is_new = overlay.get(tree, &path).is_some() && found.insert(path);
+            if is_new && take(&mut allowance.removed_bytes, path_bytes).is_none() {
+                return Some(false);
+            }
+            (found.len() == count).then_some(true)
+        });
+        self.overlay.searched += searched;
+        debug_assert!(is_complete.is_some(), "{parent} has fewer children than it counts");
+        is_complete?.then_some(found)
+    }
+}
+
+/// Returns about how many znodes a removal looks at, judged by the committed tree.
+pub(crate) fn removal_weight(tree: &Tree, request: &RemoveRecursiveRequest<'_>) -> usize {
+    let node = request.path.as_deref().and_then(|path| tree.get(path));
+    let znodes = 1 + node.map_or(0, |node| node.descendant_count());
+    znodes.min(request.limit as usize).clamp(1, MOST_ZNODES)
+}
+
+impl KeeperWrite<'_> {
+    /// Returns about how many znodes the request changes or looks at.
+    pub(crate) fn weight(&self, tree: &Tree) -> usize {
+        let of_part = |part: &Part<'_>| match part {
+            Part::RemoveRecursive(request) => removal_weight(tree, request),
+            Part::Plain(_) | Part::CheckNotExists(_) | Part::CreateIfNotExists(_) => 1,
+        };
+        self.parts.iter().map(of_part).sum::<usize>().min(self.parts.len() + MOST_ZNODES)
+    }
+}
