@@ -10,15 +10,6 @@ use std::ops::{BitAnd, BitOr};
 /// The znode from which ClickHouse learns the [`Features`] of a server.
 pub const FLAGS_PATH: &str = "/keeper/feature_flags";
 
-/// What is wrong with a tree that has a znode at [`FLAGS_PATH`].
-pub const REAL_FLAGS_CAUSE: &str = "The tree has a znode /keeper/feature_flags, as a copy of \
-    ClickHouse Keeper's tree does. ClickHouse takes its data for the operations that this server \
-    offers, sends requests that are refused, and hangs. Keeper's dialect is off while it exists";
-
-/// What to do about it.
-pub const REAL_FLAGS_REMEDY: &str = "Delete the znode /keeper/feature_flags, and \
-    /keeper/api_version if it exists. Only if no ClickHouse uses this ensemble may they stay";
-
 /// A set of Keeper's feature flags, as the data of [`FLAGS_PATH`] have it: flag 0 is the highest
 /// bit. Oxkeeper offers none beyond the first byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

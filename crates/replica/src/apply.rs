@@ -6,7 +6,8 @@
 
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
-use crate::keeper;
+use crate::keeper::has_real_flags;
+use crate::keeper::reply::{Entries, write_reply};
 use crate::meter::{Meter, note_write, note_writes};
 use crate::read::{Reading, WatchesAccess};
 use crate::request::{ConnId, Parked};
@@ -271,8 +272,7 @@ pub fn apply(
     if ttl != ttl_before {
         fronts.meter.ttl_nodes(ttl.created - ttl_before.created, ttl.deleted - ttl_before.deleted);
     }
-    if tree.keeper_flags_changes() != keeper_flags_before && keeper::log_change_of_real_flags(tree)
-    {
+    if tree.keeper_flags_changes() != keeper_flags_before && has_real_flags(tree) {
         (0..fronts.shared.len()).for_each(|front| fronts.push(front as u16, Item::RealFlags));
     }
     effects.fronts = fronts.touched;
@@ -344,17 +344,13 @@ fn apply_in_full(
     }
     let Some(origin) = origin else { return };
     // A write of Keeper's that has failed is answered like one of ZooKeeper's.
-    if let Some(request) = &origin.request
-        && let (Txn::Multi(entries), OpResult::Multi(results)) = (&txn.txn, &applied.result)
-        && !entries.iter().any(|entry| matches!(entry, Txn::Error(_)))
+    if origin.request.is_some()
+        && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
+        && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
     {
-        let Origin { connection, xid, op, .. } = *origin;
+        let (connection, entries) = (origin.connection, Entries { txns, outlines: parts, results });
         fronts.push(connection.front, Item::Logged { connection, payload: payload.clone() });
-        return fronts.reply(origin, zxid.0, |out| {
-            frame::reply(out, xid, zxid.0, |out| {
-                keeper::reply::write_reply(out, (op, request), entries, parts, results)
-            })
-        });
+        return fronts.reply(origin, zxid.0, |out| write_reply(out, origin, zxid, entries));
     }
     answer(fronts, origin, zxid, (&txn.txn, parts), &applied);
 }

@@ -4,6 +4,7 @@
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
 use bytes::Bytes;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{Mark, Milestone, Mutant, OpCode, SessionId, Standing, Zxid, mutant};
@@ -1310,7 +1311,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
     let says = |was_member, is_established| {
-        let (answer, keeper_features) = (Answer::Unknown, Default::default());
+        let (answer, keeper_features) = (Answer::Unknown, Features::NONE);
         leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
     };
     let mut server = newcomer((z(2, 3), 2));
@@ -1378,7 +1379,7 @@ fn a_learner_keeps_what_is_committed() {
         was_member: true,
         is_established: true,
         answer: Answer::Lacks,
-        keeper_features: Default::default(),
+        keeper_features: Features::NONE,
     };
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
     server.done();
@@ -1694,6 +1695,41 @@ fn an_observer_master_feeds_observers_and_relays_their_requests() {
     server.give(Input::LinkDown { link: LinkId(7) });
     assert_eq!(server.hears_plain(PacketKind::SYNC, Zxid::ZERO), NOTHING);
     assert_eq!(server.hears(answer(70, false)), NOTHING);
+}
+
+#[test]
+fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them() {
+    let (all, none) = (Features::WRITES, Features::NONE);
+    // `None` stands for a leader on ZooKeeper.
+    for (of_leader, own, offered) in
+        [(Some(all), all, all), (Some(all), none, none), (Some(none), all, none), (None, all, none)]
+    {
+        let options = PeerOptions {
+            observer_masters: true,
+            keeper_features: own,
+            ..PeerOptions::new(Sid(1))
+        };
+        let mut server = learner_with(durable(z(2, 3), 2, 2), options);
+        server.hears(of_leader.map_or(leader_info(5), |keeper_features| {
+            let (was_member, is_established, answer) = (true, true, Answer::Unknown);
+            leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
+        }));
+        server.done();
+        server.hears_plain(PacketKind::DIFF, z(2, 3));
+        server.hears(new_leader(5));
+        server.done();
+        server.hears_plain(PacketKind::UPTODATE, Zxid(-1));
+        assert!(server.peer.is_observer_master() && server.peer.keeper_features() == offered);
+
+        let of_java = info(PacketKind::OBSERVERINFO, 9, 2);
+        let mut of_ours = LearnerInfo::decode(of_java.data.as_deref());
+        (of_ours.sid, of_ours.is_ours, of_ours.past) = (Some(8), true, Some(Past::default()));
+        let of_ours = Packet { data: Some(of_ours.encode()), ..of_java.clone() };
+        for (link, hello, bytes) in [(7, of_java, 4), (8, of_ours, 15 + u8::from(offered == all))] {
+            server.give(Input::LinkUp { link: LinkId(link) });
+            assert_eq!(server.from(link, hello), [format!("{link}> LEADERINFO 5:0 {bytes} bytes")]);
+        }
+    }
 }
 
 #[test]

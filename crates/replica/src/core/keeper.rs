@@ -3,7 +3,7 @@
 
 use super::{Core, Role};
 use crate::apply::Origin;
-use crate::keeper::{Dialect, KeeperWrite, warn_of_real_flags};
+use crate::keeper::{Dialect, Hindrance, KeeperWrite};
 use log::{info, warn};
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{ErrorCode, OpCode, Reader};
@@ -21,10 +21,8 @@ impl Core {
     /// Publishes what the leader of a new role can carry out. The fronts read it when they are told
     /// to serve.
     pub(super) fn review_dialect(&self, tree: &Tree) {
-        let features = self.features_of_leader();
-        self.dialect.set_leader(features);
-        let is_off = warn_of_real_flags(tree) || !self.dialect.is_enabled();
-        if !is_off && features.is_some_and(|features| !features.contains(Features::WRITES)) {
+        self.dialect.set_leader(self.features_of_leader());
+        if self.dialect.offer(tree).hindrance == Some(Hindrance::Leader) {
             warn!(
                 "ClickHouse is offered only the feature flags for reads, since server {} does not \
                  speak Keeper's dialect. Run Oxkeeper with oxkeeper.clickhouse.enabled=true on all \

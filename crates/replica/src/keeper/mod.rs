@@ -27,8 +27,7 @@ pub(crate) mod subtree;
 pub use read::{ReadPart, read_reads};
 pub use request::{KeeperWrite, Part};
 
-use log::{info, warn};
-use oxkeeper_proto::keeper::{FLAGS_PATH, Features, REAL_FLAGS_CAUSE, REAL_FLAGS_REMEDY};
+use oxkeeper_proto::keeper::{FLAGS_PATH, Features};
 use oxkeeper_proto::{OpCode, ReadKind};
 use oxkeeper_tree::Tree;
 use std::sync::{Mutex, PoisonError};
@@ -112,29 +111,10 @@ impl Dialect {
     }
 }
 
-/// Returns whether the tree has a znode where ClickHouse looks for the flags.
+/// Returns whether the tree has a znode where ClickHouse looks for the flags, as a copy of Keeper's
+/// tree does. The server's health reports it.
 pub fn has_real_flags(tree: &Tree) -> bool {
     tree.get(FLAGS_PATH).is_some()
-}
-
-/// Warns if the tree has such a znode, and returns whether it does. ClickHouse believes it on any
-/// server, so the option does not matter.
-pub(crate) fn warn_of_real_flags(tree: &Tree) -> bool {
-    let exists = has_real_flags(tree);
-    if exists {
-        warn!("{REAL_FLAGS_CAUSE}. {REAL_FLAGS_REMEDY}");
-    }
-    exists
-}
-
-/// Logs that such a znode was created or deleted, and returns whether it exists now.
-#[cold]
-pub(crate) fn log_change_of_real_flags(tree: &Tree) -> bool {
-    let exists = warn_of_real_flags(tree);
-    if !exists {
-        info!("The znode {FLAGS_PATH} was deleted, and no longer misleads ClickHouse");
-    }
-    exists
 }
 
 /// Returns the operation and the body of a read as its client has sent it, before the front

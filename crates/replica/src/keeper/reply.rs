@@ -2,32 +2,43 @@
 //! of the client does that, whether or not it leads.
 
 use super::request::{KeeperWrite, Part};
-use crate::apply::end_multi;
+use crate::apply::{Origin, end_multi};
+use crate::frame;
 use oxkeeper_proto::records::MultiHeader;
 use oxkeeper_proto::txn::{Outlines, Txn};
-use oxkeeper_proto::{OpCode, Reader, Record as _, Write as _};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, Write as _, Zxid};
 use oxkeeper_tree::SubResult;
 
-const OWN: &str = "a request is answered by its own transaction";
+/// The entries of a transaction that has succeeded, in three forms.
+pub(crate) struct Entries<'a> {
+    pub txns: &'a [Txn<'a>],
+    pub outlines: Outlines<'a>,
+    pub results: &'a [SubResult],
+}
 
-/// Appends the body of the reply to a request that has succeeded. `entries`, `outlines` and
-/// `results` describe the same entries of its transaction.
+/// Appends the reply to a request that has succeeded.
 #[inline(never)]
-pub(crate) fn write_reply(
-    out: &mut Vec<u8>,
-    (op, body): (OpCode, &[u8]),
-    entries: &[Txn<'_>],
-    outlines: Outlines<'_>,
-    results: &[SubResult],
-) {
-    let request = KeeperWrite::read(op, &mut Reader::with_max_length(body, i32::MAX)).expect(OWN);
-    let counts = request.count_entries(entries).expect(OWN);
-    let mut applied = outlines.zip(results);
+pub(crate) fn write_reply(out: &mut Vec<u8>, origin: &Origin, zxid: Zxid, entries: Entries<'_>) {
+    let start = frame::begin(out, origin.xid, zxid.0, ErrorCode::OK);
+    if write_body(out, origin, entries).is_some() {
+        return frame::end(out, start);
+    }
+    // A tree from other software may have a znode whose path cannot be logged. The delete of such a
+    // znode then names another path than its request.
+    out.truncate(start);
+    frame::header(out, origin.xid, zxid.0, ErrorCode::DATA_INCONSISTENCY);
+}
+
+fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Option<()> {
+    let mut body = Reader::with_max_length(origin.request.as_deref()?, i32::MAX);
+    let request = KeeperWrite::read(origin.op, &mut body).ok()?;
+    let counts = request.count_entries(entries.txns)?;
+    let mut applied = entries.outlines.zip(entries.results);
     for (part, count) in request.parts.iter().zip(counts) {
-        let (outline, result) = applied.nth(count - 1).expect(OWN);
+        let (outline, result) = applied.nth(count - 1)?;
         let op = match part {
             Part::Plain(_) => {
-                outline.expect(OWN).write_multi_reply(out, result.stat.as_ref());
+                outline.ok()?.write_multi_reply(out, result.stat.as_ref());
                 continue;
             }
             Part::CheckNotExists(_) => OpCode::CHECK_NOT_EXISTS,
@@ -44,4 +55,5 @@ pub(crate) fn write_reply(
     if request.is_multi {
         end_multi(out);
     }
+    Some(())
 }

@@ -16,7 +16,7 @@ use crate::request::{
 use oxkeeper_proto::keeper::{Features, RemoveRecursiveRequest};
 use oxkeeper_proto::records::{CheckVersionRequest, MultiHeader};
 use oxkeeper_proto::txn::Txn;
-use oxkeeper_proto::{JuteError, OpCode, Reader, Record};
+use oxkeeper_proto::{JuteError, OpCode, Reader, Record, java_string};
 
 /// The version in the check that stands for a part without effect. No check of ZooKeeper's is
 /// logged with it.
@@ -146,7 +146,10 @@ impl<'a> Part<'a> {
 
     /// Returns how many of the first entries are those of this part. `None` if none is.
     fn count_entries(&self, entries: &[Txn<'_>]) -> Option<usize> {
-        let (first, path) = (entries.first()?, self.path()?);
+        // A removal may name a path that no znode can have. Java's encoding does not preserve the
+        // characters beyond U+FFFF in it, so the path is compared as it comes back from the log.
+        let (first, encoded) = (entries.first()?, java_string::encode(self.path()?));
+        let path = &*java_string::decode(&encoded);
         let is_no_effect = matches!(first, Txn::Check(check)
             if check.version == NO_EFFECT && check.path.as_deref() == Some(path));
         let is_single = match self {

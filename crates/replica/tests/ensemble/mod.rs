@@ -1,6 +1,8 @@
 //! An ensemble of three members in one thread, without files. Packets arrive at once; tests can
 //! stall a member or its log and set its clock.
 
+mod keeper;
+
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
 use oxkeeper_proto::records::{
@@ -11,6 +13,7 @@ use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output, Slices};
 use oxkeeper_replica::front::{Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item, Service};
+use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tree::{Tree, TreeOptions};
@@ -58,6 +61,7 @@ pub struct Member {
     front: Front,
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
+    limits: Arc<Limits>,
     wires: Wires,
     commits: Vec<Commit>,
     offset_ms: u64,
@@ -71,6 +75,8 @@ pub struct Member {
     unsynced: Vec<Input>,
     /// The zxids in its log.
     pub logged: Vec<Zxid>,
+    /// The transactions of these zxids.
+    payloads: Vec<bytes::Bytes>,
 }
 
 /// A client's connection.
@@ -105,7 +111,10 @@ impl Ensemble {
     }
 
     pub fn with(offsets_ms: [u64; 3], local_sessions: LocalSessions) -> Self {
-        let members = (0..3).map(|at| member(at, offsets_ms[at], local_sessions)).collect();
+        Self::of((0..3).map(|at| member(at, offsets_ms[at], local_sessions, |_, _| {})).collect())
+    }
+
+    fn of(members: Vec<Member>) -> Self {
         let mut ensemble = Self {
             members,
             now_ms: 1_000_000,
@@ -294,8 +303,9 @@ impl Ensemble {
         while let Some(output) = self.members[at].core.poll() {
             let member = &mut self.members[at];
             match output {
-                Output::Append { zxid, .. } => {
+                Output::Append { zxid, payload } => {
                     member.logged.push(zxid);
+                    member.payloads.push(payload);
                     let synced = Input::LogSynced { through: zxid };
                     if member.is_log_stuck {
                         member.unsynced.push(synced)
@@ -482,10 +492,15 @@ impl Ensemble {
     }
 }
 
-fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
+fn member(
+    at: usize,
+    offset_ms: u64,
+    local_sessions: LocalSessions,
+    change: impl FnOnce(&mut CoreOptions, &mut PeerOptions),
+) -> Member {
     let schemes =
         Arc::new(Schemes::new(&SchemeOptions::default()).expect("the default schemes exist"));
-    let tree = Tree::new(TreeOptions::default());
+    let limits = Arc::<Limits>::default();
     let now = Now { mono_ms: 1_000_000 + offset_ms, wall_ms: 1_700_000_000_000 };
     let config =
         Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
@@ -493,7 +508,7 @@ fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
     let mut peer_options = PeerOptions::new(Sid(at as i64 + 1));
     peer_options.tick_ms = TICK_MS;
     peer_options.sync_limit = 100;
-    let options = CoreOptions {
+    let mut options = CoreOptions {
         tick_ms: TICK_MS,
         sid: at as u8 + 1,
         prepare: PrepareOptions {
@@ -509,13 +524,16 @@ fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
         read_only_after_ms: None,
         reports: Arc::default(),
     };
+    change(&mut options, &mut peer_options);
+    let extended_types = options.prepare.extended_types;
+    let tree = Tree::new(TreeOptions { extended_types, ..TreeOptions::default() });
     let front_options = FrontOptions {
         tick_ms: TICK_MS,
         min_session_timeout_ms: 2000,
         max_session_timeout_ms: 40_000,
-        max_length: MAX_LENGTH,
+        max_length: options.max_length,
         outstanding_limit: 1000,
-        limits: Default::default(),
+        limits: limits.clone(),
         serves: false,
         local_sessions: local_sessions != LocalSessions::Off,
         reports: options.reports.clone(),
@@ -541,6 +559,7 @@ fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
         front,
         shared,
         schemes,
+        limits,
         wires: Wires::default(),
         commits: Vec::new(),
         offset_ms,
@@ -551,6 +570,7 @@ fn member(at: usize, offset_ms: u64, local_sessions: LocalSessions) -> Member {
         is_front_busy: false,
         unsynced: Vec::new(),
         logged: Vec::new(),
+        payloads: Vec::new(),
     }
 }
 

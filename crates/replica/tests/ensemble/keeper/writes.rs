@@ -1,0 +1,417 @@
+//! Keeper's writes: their answers at a leader and at a follower, and their plain transactions.
+
+use super::*;
+use oxkeeper_replica::audit::Auditor;
+use std::collections::BTreeSet;
+
+/// Runs a test with a client of the leader, and with one of a follower.
+fn at_both(change: impl Fn(&mut CoreOptions), test: impl Fn(&mut Ensemble, Client)) {
+    for at in [2, 0] {
+        let (mut world, _) = Ensemble::speaking([true; 3], &change);
+        let client = world.clickhouse(at);
+        test(&mut world, client);
+        world.check_log();
+    }
+}
+
+#[test]
+fn each_write_has_its_answer_and_a_plain_transaction() {
+    at_both(
+        |_| {},
+        |world, client| {
+            for (op, answer, logged) in [
+                (Op::absent("/a/b", -1), "ok", "[check /a/b]"),
+                (Op::ensure("/a/b", PERSISTENT), "-101", "-101"),
+                (Op::ensure("/a", PERSISTENT), "ok /a", "[create /a]"),
+                (Op::ensure("/a", EPHEMERAL), "ok /a", "[check /a]"),
+                (Op::ensure("/", PERSISTENT), "ok /", "[check /]"),
+                (Op::ensure("/a/b", CONTAINER), "ok /a/b", "[createContainer /a/b]"),
+                (Op::ensure("/a/b/e", EPHEMERAL), "ok /a/b/e", "[create /a/b/e]"),
+                (Op::ensure("/a/b/e/x", PERSISTENT), "-108", "-108"),
+                (Op::ensure("/a/s", 2), "-8", "-8"),
+                (Op::ensure("/a/s", 3), "-8", "-8"),
+                (Op::ensure("/a/", PERSISTENT), "-8", "-8"),
+                (Op::ensure("/a/c", PERSISTENT), "ok /a/c", "[create /a/c]"),
+                (Op::absent("/a", -1), "-110", "-110"),
+                (Op::absent("/a", 0), "-110", "-110"),
+                (Op::absent("/a", 1), "ok", "[check /a]"),
+                (Op::absent("a", -1), "-8", "-8"),
+                (Op::remove("/a", 3), "-111", "-111"),
+                (Op::remove("/a/c", 0), "-111", "-111"),
+                (Op::remove("/none/x", 0), "ok", "[check /none/x]"),
+                (Op::remove("/a/\u{1f600}", 9), "ok", "[check /a/\u{fffd}\u{fffd}]"),
+                (Op::remove("/", -1), "-8", "-8"),
+                (Op::remove("/zookeeper", -1), "-8", "-8"),
+                (Op::remove("/zookeeper/quota", -1), "-8", "-8"),
+                (Op::remove("/zookeeper/config", -1), "-8", "-8"),
+                (Op::remove("/a", 4), "ok", "[delete /a/b/e, delete /a/c, delete /a/b, delete /a]"),
+                (Op::remove("/a", 4), "ok", "[check /a]"),
+            ] {
+                assert_eq!((&*world.ask(client, op), &*world.last_logged(1)), (answer, logged));
+            }
+            let null_path = Op(503, [[0xff; 4], [0; 4]].concat());
+            world.expect(client, [(Op::new(503, "/a", |_| {}), "-5"), (null_path, "-5")]);
+        },
+    );
+}
+
+#[test]
+fn parts_see_earlier_ones_and_a_failed_multi_changes_nothing() {
+    at_both(
+        |_| {},
+        |world, client| {
+            world.create_all(client, ["/a", "/a/old", "/ab"]);
+            let parts = [
+                Op::ensure("/a", PERSISTENT),
+                Op::creation(1, "/a/s", 2, perms::ALL),
+                Op::creation(15, "/a/old/new", PERSISTENT, perms::ALL),
+                Op::remove("/a", 4),
+                Op::delete("/ab"),
+                Op::absent("/a/old", -1),
+                Op::remove("/a", 4),
+                Op::ensure("/a", PERSISTENT),
+                Op::set("/a", b"x"),
+                Op::check("/a", 1),
+            ];
+            let digest = world.members[1].tree.digest();
+            let failing = parts.iter().cloned().chain([Op::absent("/a", 1), Op::remove("/a", 1)]);
+            let expected = format!("{}-1:-110, -1:-2", "-1:0, ".repeat(10));
+            assert_eq!(world.ask(client, Op::multi(failing)), expected);
+            assert_eq!(world.members[1].tree.digest(), digest);
+            assert_eq!(
+                world.ask(client, Op::multi(parts)),
+                "502:ok /a, 1:ok /a/s0000000001, 15:ok /a/old/new v0, 503:ok, 2:ok, 501:ok, 503:ok, \
+             502:ok /a, 5:ok v1, 13:ok"
+            );
+            assert_eq!(
+                world.last_logged(1),
+                "[check /a, create /a/s0000000001, create2 /a/old/new, delete /a/old/new, \
+             delete /a/s0000000001, delete /a/old, delete /a, delete /ab, check /a/old, check /a, \
+             create /a, setData, check /a]"
+            );
+            let with_read = Op::multi([Op::absent("/x", -1), Op::read(4, "/a", false)]);
+            world.expect(client, [(with_read, "-5")]);
+        },
+    );
+}
+
+/// Compares with a set of paths, while some transactions are pending and others are applied.
+#[test]
+fn random_writes_see_all_pending_ones() {
+    at_both(
+        |_| {},
+        |world, client| {
+            let (mut random, mut paths) = (fastrand::Rng::with_seed(34), BTreeSet::<String>::new());
+            for _ in 0..60 {
+                let (mut ops, mut expected) = (Vec::new(), Vec::new());
+                for _ in 0..random.usize(1..12) {
+                    let (mut after, mut parts, mut error) = (paths.clone(), Vec::new(), None);
+                    for _ in 0..random.usize(1..4) {
+                        let (op, result) = random_write(&mut random, &mut after);
+                        parts.push(op);
+                        error = error.or(result.err());
+                    }
+                    if error.is_none() {
+                        paths = after;
+                    }
+                    ops.push(Op::multi(parts));
+                    expected.push(error);
+                }
+                world.hold_commits();
+                world.send_all(client, &ops);
+                world.commit();
+                let first_error = |answer: String| {
+                    let codes = answer.split(", ").filter_map(|part| part.strip_prefix("-1:"));
+                    codes.map(|code| code.parse().unwrap()).find(|code: &i32| *code != 0)
+                };
+                let errors: Vec<_> =
+                    world.answers(client, &ops).into_iter().map(first_error).collect();
+                assert_eq!(errors, expected);
+                let tree = &world.members[1].tree;
+                assert!(paths.iter().all(|path| tree.get(path).is_some()));
+                assert_eq!(tree.all_children_number("/"), paths.len() + 3);
+            }
+        },
+    );
+}
+
+/// Draws a write, and carries it out on the set.
+fn random_write(random: &mut fastrand::Rng, paths: &mut BTreeSet<String>) -> (Op, Result<(), i32>) {
+    let known = random.choice(paths.iter()).cloned();
+    let parent = known.clone().filter(|_| random.u8(..5) > 0).unwrap_or_default();
+    let child = format!("{parent}/{}", ["a", "ab", "b"][random.usize(..3)]);
+    let some = known.filter(|_| random.u8(..5) > 0).unwrap_or(child.clone());
+    let is_within = |path: &String| *path == some || path.starts_with(&format!("{some}/"));
+    let count = paths.iter().filter(|path| is_within(path)).count();
+    let fails = |is_failed, error| if is_failed { Err(error) } else { Ok(()) };
+    match random.u8(..10) {
+        0 => (Op::absent(&child, -1), fails(paths.contains(&child), -110)),
+        1 => (Op::set(&some, b""), fails(count == 0, -101)),
+        2 | 3 => {
+            let limit = (count + random.usize(..4)).saturating_sub(1);
+            paths.retain(|path| !is_within(path));
+            (Op::remove(&some, limit as i32), fails(count > limit, -111))
+        }
+        _ => {
+            paths.insert(child.clone());
+            (Op::ensure(&child, PERSISTENT), Ok(()))
+        }
+    }
+}
+
+/// The overlay has dropped the creation of the children, and still has a later change of their
+/// parent, which it made when the tree had neither.
+#[test]
+fn a_removal_finds_children_that_were_applied_before_a_pending_change_of_their_parent() {
+    let mut world = Ensemble::of_keepers();
+    let client = world.clickhouse(2);
+    world.hold_commits();
+    let ops = [Op::create("/a"), Op::create("/a/b"), Op::set("/a", b""), Op::remove("/a", 2)];
+    world.send_all(client, &ops[..3]);
+    for at in 0..3 {
+        let first_two: Vec<_> = world.members[at].unsynced.drain(..2).collect();
+        first_two.into_iter().for_each(|input| world.handle(at, input));
+    }
+    assert!(world.members[2].tree.get("/a/b").is_some());
+    world.send_all(client, &ops[3..]);
+    world.commit();
+    assert_eq!(world.answers(client, &ops), ["ok /a", "ok /a/b", "ok v1", "ok"]);
+    assert_eq!(world.last_logged(0), "[delete /a/b, delete /a]");
+}
+
+#[test]
+fn acls_decide_as_for_the_plain_operations() {
+    for is_eager in [false, true] {
+        at_both(
+            |_| {},
+            |world, client| {
+                world.members[client.member].core.check_acls_eagerly(is_eager);
+                let acl_without_create = |out: &mut Vec<u8>| {
+                    let open = open();
+                    let perms = perms::ALL & !perms::CREATE;
+                    out.vector(Some(&to_records(&open)), |out, acl| {
+                        Acl { perms, ..acl.clone() }.write(out)
+                    });
+                    out.int(-1);
+                };
+                world.create_all(client, ["/a", "/a/b", "/full", "/full/x"]);
+                world.send(client, &Op::new(7, "/full", acl_without_create).frame());
+                assert_eq!(world.replies(client)[0].1, 0);
+                world.expect(
+                    client,
+                    [
+                        (Op::create_without("/a/b/kept", perms::DELETE), "ok /a/b/kept"),
+                        (Op::create_without("/a/b/kept/x", perms::READ), "ok /a/b/kept/x"),
+                        (Op::absent("/a/b/kept/x", 7), "-102"),
+                        (Op::ensure("/full/x", PERSISTENT), "-102"),
+                        (Op::remove("/a", 9), "-102"),
+                        (Op::remove("/a/b/kept", 1), "-102"),
+                        (Op::remove("/a/b/kept/none", 9), "-102"),
+                        (Op::read(8, "/a", false), "ok b"),
+                        // The ACL of a znode guards its children, not itself.
+                        (Op::create_without("/full/x/leaf", perms::ALL), "ok /full/x/leaf"),
+                        (Op::remove("/full", 9), "ok"),
+                    ],
+                );
+            },
+        );
+    }
+}
+
+#[test]
+fn quotas_count_what_is_created_and_removed() {
+    at_both(
+        |core| core.prepare.enforce_quota = true,
+        |world, client| {
+            const QUOTA: &str = "/zookeeper/quota/q";
+            let with_data = |name: &str, data: &str| {
+                Op::new(1, &format!("{QUOTA}/zookeeper_{name}"), |out| {
+                    out.buffer(Some(data.as_bytes()));
+                    oxkeeper_proto::acl::write(out, &open());
+                    out.int(PERSISTENT);
+                })
+            };
+            world.create_all(client, ["/q", QUOTA]);
+            world.ask(client, with_data("limits", "count=-1,bytes=-1=;countHardLimit=3"));
+            world.ask(client, with_data("stats", "count=0,bytes=0"));
+            world.expect(
+                client,
+                [
+                    (Op::ensure("/q/a", PERSISTENT), "ok /q/a"),
+                    (Op::ensure("/q/a/b", PERSISTENT), "ok /q/a/b"),
+                    (Op::ensure("/q/c", PERSISTENT), "-125"),
+                    (Op::ensure("/q/a", PERSISTENT), "ok /q/a"),
+                    (Op::remove("/q/a", 2), "ok"),
+                ],
+            );
+            assert_eq!(
+                world.data(1, &format!("{QUOTA}/zookeeper_stats")).unwrap(),
+                "count=1,bytes=3"
+            );
+            world.expect(client, [(Op::remove(QUOTA, 3), "ok")]);
+            assert_eq!(world.members[1].tree.quota_root("/q/a"), None);
+        },
+    );
+}
+
+#[test]
+fn watches_fire_for_each_changed_znode_and_for_no_other() {
+    at_both(
+        |_| {},
+        |world, client| {
+            let watcher = world.client(1, 30_000);
+            world.create_all(client, ["/a", "/a/b", "/a/b/c"]);
+            let watches = [(3, "/a"), (3, "/a/b/c"), (8, "/a/b"), (8, "/"), (3, "/new")];
+            for (code, path) in watches {
+                world.ask(watcher, Op::read(code, path, true));
+            }
+            let idle =
+                [Op::ensure("/a", PERSISTENT), Op::absent("/new", -1), Op::remove("/new", 9)];
+            world.ask(client, Op::multi(idle));
+            world.ask(client, Op::multi([Op::remove("/a", 9), Op::check("/a", -1)]));
+            assert_eq!(world.events(watcher), [""; 0]);
+            world.ask(client, Op::multi([Op::remove("/a", 9), Op::ensure("/new", PERSISTENT)]));
+            assert_eq!(
+                world.events(watcher),
+                ["deleted /a/b/c", "children /a/b", "deleted /a", "children /", "created /new"]
+            );
+        },
+    );
+}
+
+#[test]
+fn ephemerals_upgrade_a_local_session_and_end_with_it() {
+    for is_multi in [false, true] {
+        let form = |op| if is_multi { Op::multi([op]) } else { op };
+        at_both(
+            |core| core.local_sessions = LocalSessions::Upgraded,
+            |world, client| {
+                let is_global = |world: &Ensemble| world.members[1].tree.session_count() == 1;
+                world.ask(client, form(Op::ensure("/a", PERSISTENT)));
+                assert!(world.data(1, "/a").is_some() && !is_global(world));
+                world.ask(client, form(Op::ensure("/a/e", EPHEMERAL)));
+                world.ask(client, form(Op::ensure("/e", EPHEMERAL)));
+                assert!(world.data(1, "/e").is_some() && is_global(world));
+                // The end of the session lists no znode that a pending removal takes.
+                let other = world.clickhouse(2);
+                world.hold_commits();
+                world.send_all(other, &[Op::remove("/a", 2), Op::create("/a"), Op::create("/a/e")]);
+                world.send(client, &close(1));
+                world.commit();
+                assert_eq!(["/e", "/a/e"].map(|path| world.data(1, path).is_some()), [false, true]);
+            },
+        );
+        at_both(
+            |core| core.local_sessions = LocalSessions::On,
+            |world, client| {
+                assert!(world.ask(client, form(Op::ensure("/e", EPHEMERAL))).ends_with("-120"));
+            },
+        );
+    }
+}
+
+#[test]
+fn the_removals_of_a_request_together_fit_into_half_a_megabyte() {
+    at_both(
+        |_| {},
+        |world, client| {
+            // Each delete takes 1,024 bytes in the log, and that of a root 14.
+            for (root, count) in [("/a", 300), ("/b", 211), ("/c", 1)] {
+                world.create_all(client, [root]);
+                world.create_all(client, (0..count).map(|number| format!("{root}/{number:01009}")));
+            }
+            let all = ["/a", "/b", "/c"].map(|root| Op::remove(root, -1));
+            assert_eq!(world.ask(client, Op::multi(all.clone())), "-1:0, -1:0, -1:-111");
+            assert_eq!(world.members[1].tree.all_children_number("/"), 3 + 515);
+            assert_eq!(world.ask(client, Op::multi(all[..2].to_vec())), "503:ok, 503:ok");
+            let logged = world.members[1].payloads.last().unwrap().len();
+            assert_eq!(logged, 511 * 1024 + 2 * 14 + 48);
+
+            // What the request itself creates counts, too.
+            let name = format!("/{}", "x".repeat(10_000));
+            let again = [Op::create(&name), Op::remove(&name, 1)].into_iter().cycle().take(120);
+            let expected =
+                [vec!["-1:0"; 105], vec!["-1:-111"], vec!["-1:-2"; 14]].concat().join(", ");
+            assert_eq!(world.ask(client, Op::multi(again)), expected);
+        },
+    );
+}
+
+#[test]
+fn a_removal_is_as_heavy_as_its_subtree() {
+    at_both(
+        |_| {},
+        |world, client| {
+            for root in ["/a", "/b"] {
+                world.create_all(client, [root]);
+                world.create_all(client, (0..40).map(|number| format!("{root}/{number}")));
+            }
+            world.set_slices(Slices { heavy: 16, slice: 32, window: 32 });
+            let (other, light) = (world.clickhouse(client.member), world.clickhouse(client.member));
+            let logged = |world: &Ensemble| world.members[2].logged.len();
+            let before = logged(world);
+            world.hold_commits();
+            world.send_all(client, &[Op::remove("/a", 99)]);
+            world.send_all(other, &[Op::multi([Op::remove("/b", 99)])]);
+            world.send_all(light, &[Op::remove("/none", 99)]);
+            assert_eq!((logged(world) - before, &*world.last_logged(2)), (2, "[check /none]"));
+            world.commit();
+            assert_eq!((logged(world) - before, world.data(1, "/b")), (3, None));
+        },
+    );
+}
+
+#[test]
+fn a_removal_that_fails_counts_the_work_of_its_search() {
+    let mut world = Ensemble::of_keepers();
+    let client = world.clickhouse(0);
+    world.create_all(client, ["/a"]);
+    world.create_all(client, (0..100).map(|number| format!("/a/{number}")));
+    world.create_all(client, ["/a/0/x"]);
+    for (limit, searched) in [(100, 0), (101, 100)] {
+        let before = world.members[2].core.work();
+        world.expect(client, [(Op::remove("/a", limit), "-111")]);
+        assert_eq!(world.members[2].core.work() - before, searched);
+    }
+}
+
+#[test]
+fn the_audit_log_names_each_znode_that_has_changed() {
+    at_both(
+        |_| {},
+        |world, client| {
+            world.members[client.member].front.audit = Some(Auditor::default());
+            let mixed = [Op::ensure("/a/b", EPHEMERAL), Op::absent("/x", -1), Op::set("/a", b"")];
+            for (op, expected) in [
+                (Op::ensure("/a", PERSISTENT), "create /a persistent true"),
+                (Op::ensure("/a", PERSISTENT), ""),
+                (Op::ensure("/x/y", PERSISTENT), "create /x/y persistent false"),
+                (Op::absent("/a", -1), ""),
+                (Op::multi(mixed), "create /a/b ephemeral true; setData /a true"),
+                (Op::multi([Op::remove("/a", 2), Op::check("/a", 0)]), "multiOperation false"),
+                (Op::remove("/a", 1), "delete /a false"),
+                (Op::remove("/a", 2), "delete /a/b true; delete /a true"),
+                (Op::remove("/a", 2), ""),
+            ] {
+                world.ask(client, op);
+                let audit = world.members[client.member].front.audit.as_mut().unwrap();
+                let lines = audit.lines.drain(..).map(|line| {
+                    let success = line.success.to_string();
+                    let words =
+                        [Some(line.operation), line.path.as_deref(), line.mode, Some(&success)];
+                    words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+                });
+                assert_eq!(lines.collect::<Vec<_>>().join("; "), expected);
+            }
+        },
+    );
+}
+
+#[test]
+fn a_write_beyond_the_default_limit_is_answered_and_audited_at_a_follower() {
+    let (mut world, _) = Ensemble::speaking([false; 3], |core| core.max_length = 4 << 20);
+    world.members[0].front.audit = Some(Auditor::default());
+    let client = world.client(0, 30_000);
+    world.expect(client, [(Op::set("/", &vec![7; 3 << 20]), "ok v1")]);
+    assert_eq!(world.members[0].front.audit.as_ref().unwrap().lines.len(), 1);
+}
