@@ -439,8 +439,8 @@ impl Overlay {
         self.indexed = self.end();
     }
 
-    /// Returns the names of the children of a node whose creation is pending, newest first. Some may
-    /// be deleted again, or come twice.
+    /// Returns the names of the children of a node whose creation is pending, newest first. Some
+    /// may be deleted again, or come twice.
     pub fn pending_children(&self, parent: &str) -> impl Iterator<Item = &str> {
         let hash = self.hash_of_path(parent);
         let numbers = self.children.range((hash, self.first)..(hash, self.end())).rev();

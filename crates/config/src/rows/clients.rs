@@ -57,8 +57,8 @@ options! {
     }
 
     /// Offers ClickHouse the extra operations of ClickHouse Keeper, with which it needs far fewer
-    /// requests. Other clients go on speaking ZooKeeper's protocol. Set it on all members: the extra
-    /// writes are offered only while the leader has it too. (Oxkeeper only.)
+    /// requests. Other clients go on speaking ZooKeeper's protocol. Set it on all members: the
+    /// extra writes are offered only while the leader has it too. (Oxkeeper only.)
     "oxkeeper.clickhouse.enabled" => {
         place: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.clients.clickhouse_enabled = v.bool())),

@@ -51,10 +51,10 @@ impl Core {
 
     /// Closes the connection of a write that the leader does not know.
     ///
-    /// The front closes it too, but may have submitted the write before it has heard of this leader.
-    /// ZooKeeper's leader would drop the write without a transaction, and the learner would wait for
-    /// that with all its other clients' writes. The session is taken from the connection, so that no
-    /// write behind this one is carried out in its place.
+    /// The front closes it too, but may have submitted the write before it has heard of this
+    /// leader. ZooKeeper's leader would drop the write without a transaction, and the learner would
+    /// wait for that with all its other clients' writes. The session is taken from the connection,
+    /// so that no write behind this one is carried out in its place.
     #[cold]
     pub(super) fn withhold(&mut self, origin: Origin) {
         let Origin { session, connection, .. } = origin;

@@ -1,8 +1,7 @@
 //! What a request is going to cost, judged before it is carried out: the paths of its operations,
 //! and the length of their replies in the present tree.
 
-use crate::keeper::subtree::removal_weight;
-use crate::keeper::{KeeperWrite, Part, read_reads};
+use crate::keeper::{KeeperWrite, read_reads};
 use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_proto::{OpCode, Reader, SessionId};
 use oxkeeper_tree::Tree;
@@ -32,10 +31,7 @@ pub(super) fn weighed_operations(
         && let Ok(write) = KeeperWrite::read(op, &mut reader())
     {
         for part in &write.parts {
-            let znodes = match (part, tree) {
-                (Part::RemoveRecursive(request), Some(tree)) => removal_weight(tree, request),
-                _ => 1,
-            };
+            let znodes = tree.map_or(1, |tree| part.weight(tree));
             each(op, part.path().unwrap_or_default(), znodes);
         }
     } else if op == OpCode::KEEPER_MULTI_READ

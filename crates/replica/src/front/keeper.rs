@@ -128,12 +128,12 @@ impl Front {
         }
     }
 
-    /// Logs a connect request with a version other than ZooKeeper's. Returns false if its connection
-    /// is to be closed.
+    /// Logs a connect request with a version other than ZooKeeper's. Returns false if its
+    /// connection is to be closed.
     ///
     /// ZooKeeper ignores the version. From version 11 on, more bytes follow it, so that ZooKeeper
-    /// misreads all other fields and usually answers that a session has expired. Without the dialect
-    /// this server does the same.
+    /// misreads all other fields and usually answers that a session has expired. Without the
+    /// dialect this server does the same.
     pub(super) fn check_version(&mut self, context: &Context<'_>, request: &[u8]) -> bool {
         let version = Reader::new(request).int().unwrap_or(0);
         if version == 0 {

@@ -57,6 +57,9 @@ fn mode(part: &Part<'_>) -> Option<&'static str> {
     match part {
         Part::Plain(WriteRequest::Create { op, request }) => mode_in_multi(*op, request.flags),
         Part::CreateIfNotExists(WriteRequest::Create { request, .. }) => create_mode(request.flags),
-        _ => None,
+        Part::Plain(_)
+        | Part::CreateIfNotExists(_)
+        | Part::CheckNotExists(_)
+        | Part::RemoveRecursive(_) => None,
     }
 }

@@ -115,7 +115,8 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Appends the body of the reply to a part, and sets its watch, by the rules of the single read.
+    /// Appends the body of the reply to a part, and sets its watch, by the rules of the single
+    /// read.
     fn read_part(
         &mut self,
         part: &ReadPart<'_>,

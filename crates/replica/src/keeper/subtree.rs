@@ -1,14 +1,13 @@
 //! Finds the znodes of a recursive removal, with bounded work.
 //!
 //! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
-//! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of one
-//! request share an [`Allowance`] of bytes. Beyond it they fail with NotEmpty, like one beyond the
-//! limit of its request, and ClickHouse then deletes the subtree piece by piece.
+//! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of
+//! one request share an [`Allowance`] of bytes. Beyond it they fail with NotEmpty, like one beyond
+//! the limit of its request, and ClickHouse then deletes the subtree piece by piece.
 
 use super::request::{KeeperWrite, Part};
 use crate::prepare::Preparation;
 use crate::refusals::Reason;
-use oxkeeper_proto::keeper::RemoveRecursiveRequest;
 use oxkeeper_proto::{ErrorCode, perms};
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
@@ -124,20 +123,24 @@ impl Preparation<'_> {
     }
 }
 
-/// Returns about how many znodes a removal looks at, judged by the committed tree.
-pub(crate) fn removal_weight(tree: &Tree, request: &RemoveRecursiveRequest<'_>) -> usize {
-    let node = request.path.as_deref().and_then(|path| tree.get(path));
-    let znodes = 1 + node.map_or(0, |node| node.descendant_count());
-    znodes.min(request.limit as usize).clamp(1, MOST_ZNODES)
+impl Part<'_> {
+    /// Returns about how many znodes the part changes or looks at, judged by the committed tree.
+    pub(crate) fn weight(&self, tree: &Tree) -> usize {
+        match self {
+            Self::RemoveRecursive(request) => {
+                let node = request.path.as_deref().and_then(|path| tree.get(path));
+                let znodes = 1 + node.map_or(0, |node| node.descendant_count());
+                znodes.min(request.limit as usize).clamp(1, MOST_ZNODES)
+            }
+            Self::Plain(_) | Self::CheckNotExists(_) | Self::CreateIfNotExists(_) => 1,
+        }
+    }
 }
 
 impl KeeperWrite<'_> {
-    /// Returns about how many znodes the request changes or looks at.
+    /// Returns the same for all parts, whose removals share one allowance.
     pub(crate) fn weight(&self, tree: &Tree) -> usize {
-        let of_part = |part: &Part<'_>| match part {
-            Part::RemoveRecursive(request) => removal_weight(tree, request),
-            Part::Plain(_) | Part::CheckNotExists(_) | Part::CreateIfNotExists(_) => 1,
-        };
-        self.parts.iter().map(of_part).sum::<usize>().min(self.parts.len() + MOST_ZNODES)
+        let sum: usize = self.parts.iter().map(|part| part.weight(tree)).sum();
+        sum.min(self.parts.len() + MOST_ZNODES)
     }
 }

@@ -232,7 +232,7 @@ impl Ensemble {
         let describe = |(xid, _, body): (i32, i32, Vec<u8>)| {
             assert_eq!(xid, -1);
             let kind = ["", "created", "deleted", "set", "children"][usize::from(body[3])];
-            format!("{kind} {}", String::from_utf8_lossy(&body[12..]))
+            format!("{kind} {}", std::str::from_utf8(&body[12..]).unwrap())
         };
         self.replies(client).into_iter().map(describe).collect()
     }

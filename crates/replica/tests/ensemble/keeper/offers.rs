@@ -193,7 +193,8 @@ fn sequence() -> ([Op; 7], [&'static str; 7]) {
 #[test]
 fn an_election_among_speakers_closes_nothing_and_carries_out_each_write_once() {
     let (ops, answers) = sequence();
-    // The client's member follows or leads afterwards. The old leader has proposed the first writes.
+    // The client's member follows or leads afterwards. The old leader has proposed the first
+    // writes.
     for (at, proposed) in [0, 1].into_iter().flat_map(|at| (0..=7).map(move |count| (at, count))) {
         let mut world = Ensemble::of_keepers();
         let client = world.clickhouse(at);

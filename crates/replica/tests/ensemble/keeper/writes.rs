@@ -80,8 +80,8 @@ fn parts_see_earlier_ones_and_a_failed_multi_changes_nothing() {
             assert_eq!(world.members[1].tree.digest(), digest);
             assert_eq!(
                 world.ask(client, Op::multi(parts)),
-                "502:ok /a, 1:ok /a/s0000000001, 15:ok /a/old/new v0, 503:ok, 2:ok, 501:ok, 503:ok, \
-             502:ok /a, 5:ok v1, 13:ok"
+                "502:ok /a, 1:ok /a/s0000000001, 15:ok /a/old/new v0, 503:ok, 2:ok, 501:ok, \
+             503:ok, 502:ok /a, 5:ok v1, 13:ok"
             );
             assert_eq!(
                 world.last_logged(1),
