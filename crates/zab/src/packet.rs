@@ -272,7 +272,7 @@ pub struct LeaderInfo {
     /// Whether the leader's history holds that of the learner.
     pub answer: Answer,
     /// The writes of ClickHouse Keeper's dialect that the learner may send on this link. Their byte
-    /// is left out if there are none, and earlier releases ignore it.
+    /// is left out if there are none, and Oxkeeper 0.1.0 ignores it.
     pub keeper_features: Features,
 }
 
