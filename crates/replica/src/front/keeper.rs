@@ -6,13 +6,15 @@
 
 use super::{Context, Front, LogGate, Outlets, Stage};
 use crate::java_address::JavaAddress;
-use crate::keeper::{Dialect, FLAGS_REQUEST, KeeperWrite, has_real_flags};
+use crate::keeper::{Dialect, KeeperWrite, has_real_flags};
 use log::{info, warn};
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{OpCode, Reader};
 use oxkeeper_tree::Tree;
 use std::sync::Arc;
 
+/// The body of the `getData` by which ClickHouse asks for the flags: their path, and no watch.
+const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
 /// The versions of Keeper's handshake, each with the setting by which ClickHouse asks for it.
 const VERSIONS: [(i32, &str); 3] =
     [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")];

@@ -28,12 +28,8 @@ pub use read::{ReadPart, read_reads};
 pub use request::{KeeperWrite, Part};
 
 use oxkeeper_proto::keeper::{FLAGS_PATH, Features};
-use oxkeeper_proto::{OpCode, ReadKind};
 use oxkeeper_tree::Tree;
 use std::sync::{Mutex, PoisonError};
-
-/// The body of the `getData` by which ClickHouse asks for the flags: [`FLAGS_PATH`] and no watch.
-pub(crate) const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
 
 /// Whether a server speaks the dialect, and what its leader can carry out. The core writes it, and
 /// the fronts read it when a client asks for the flags.
@@ -115,14 +111,4 @@ impl Dialect {
 /// tree does. The server's health reports it.
 pub fn has_real_flags(tree: &Tree) -> bool {
     tree.get(FLAGS_PATH).is_some()
-}
-
-/// Returns the operation and the body of a read as its client has sent it, before the front
-/// translated it.
-pub fn as_sent(op: ReadKind, body: &[u8]) -> (OpCode, &[u8]) {
-    match op.into() {
-        OpCode::KEEPER_FLAGS => (OpCode::GET_DATA, FLAGS_REQUEST),
-        OpCode::KEEPER_MULTI_READ => (OpCode::MULTI_READ, body),
-        op => (op, body),
-    }
 }

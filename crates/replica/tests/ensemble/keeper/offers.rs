@@ -2,7 +2,7 @@
 
 use super::*;
 use oxkeeper_replica::front::Flow;
-use oxkeeper_replica::keeper::{Hindrance, Offer, as_sent};
+use oxkeeper_replica::keeper::{Hindrance, Offer};
 
 fn alone() -> [Op; 4] {
     [
@@ -62,8 +62,6 @@ fn no_client_may_send_what_the_front_makes_of_a_request() {
             world.expect_unknown(client, &op);
         }
     }
-    let flags = Op::read(4, FLAGS_PATH, false);
-    assert_eq!(as_sent(oxkeeper_proto::ReadKind::KeeperFlags, &[0xfc]), (OpCode(4), &flags.1[..]));
 }
 
 #[test]
