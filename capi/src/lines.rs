@@ -55,7 +55,10 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             | ReadKind::GetEphemerals
             | ReadKind::GetAllChildrenNumber
             | ReadKind::AddWatch
-            | ReadKind::WhoAmI => NOT_IN_C,
+            | ReadKind::WhoAmI
+            | ReadKind::KeeperFlags
+            | ReadKind::KeeperMultiRead
+            | ReadKind::FilteredList => NOT_IN_C,
         },
         Some(OpKind::Write(kind)) => match kind {
             WriteKind::Create | WriteKind::CreateContainer | WriteKind::CreateTtl => {
@@ -67,6 +70,10 @@ pub fn sending(request: &NotedRequest, server: Option<SocketAddr>) -> (&'static 
             WriteKind::SetAcl => c"zoo_aset_acl",
             WriteKind::Multi => c"zoo_amulti",
             WriteKind::Reconfig => c"zoo_areconfig",
+            WriteKind::KeeperMulti
+            | WriteKind::CheckNotExists
+            | WriteKind::CreateIfNotExists
+            | WriteKind::RemoveRecursive => NOT_IN_C,
         },
         Some(OpKind::Control(ControlKind::Sync)) => c"zoo_async",
         Some(
@@ -109,7 +116,10 @@ pub fn completion_type(op: OpCode) -> (i32, &'static str) {
             | ReadKind::GetEphemerals
             | ReadKind::GetAllChildrenNumber
             | ReadKind::AddWatch
-            | ReadKind::WhoAmI => VOID,
+            | ReadKind::WhoAmI
+            | ReadKind::KeeperFlags
+            | ReadKind::KeeperMultiRead
+            | ReadKind::FilteredList => VOID,
         },
         Some(OpKind::Write(kind)) => match kind {
             WriteKind::SetData => (1, "STAT"),
@@ -119,7 +129,12 @@ pub fn completion_type(op: OpCode) -> (i32, &'static str) {
             WriteKind::Create2 | WriteKind::CreateContainer | WriteKind::CreateTtl => {
                 (8, "STRING_STAT")
             }
-            WriteKind::Delete | WriteKind::SetAcl => VOID,
+            WriteKind::Delete
+            | WriteKind::SetAcl
+            | WriteKind::KeeperMulti
+            | WriteKind::CheckNotExists
+            | WriteKind::CreateIfNotExists
+            | WriteKind::RemoveRecursive => VOID,
         },
         Some(OpKind::Control(ControlKind::Sync)) => (6, "STRING"),
         Some(

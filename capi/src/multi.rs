@@ -69,7 +69,15 @@ fn member(kind: c_int) -> Option<Member> {
         ) => Member::Create,
         OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check) => Member::Version,
         OpKind::Write(WriteKind::SetData) => Member::Set,
-        OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
+        OpKind::Write(
+            WriteKind::SetAcl
+            | WriteKind::Multi
+            | WriteKind::Reconfig
+            | WriteKind::KeeperMulti
+            | WriteKind::CheckNotExists
+            | WriteKind::CreateIfNotExists
+            | WriteKind::RemoveRecursive,
+        )
         | OpKind::Read(_)
         | OpKind::Control(_)
         | OpKind::Internal(

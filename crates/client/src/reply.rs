@@ -210,7 +210,15 @@ pub fn multi(body: &[u8]) -> Result<Vec<MultiResult<'_>>, JuteError> {
             }
             Some(OpKind::Internal(InternalKind::Error)) => MultiResult::Error(ErrorCode(r.int()?)),
             Some(
-                OpKind::Write(WriteKind::SetAcl | WriteKind::Multi | WriteKind::Reconfig)
+                OpKind::Write(
+                    WriteKind::SetAcl
+                    | WriteKind::Multi
+                    | WriteKind::Reconfig
+                    | WriteKind::KeeperMulti
+                    | WriteKind::CheckNotExists
+                    | WriteKind::CreateIfNotExists
+                    | WriteKind::RemoveRecursive,
+                )
                 | OpKind::Read(_)
                 | OpKind::Control(_)
                 | OpKind::Internal(

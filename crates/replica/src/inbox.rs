@@ -58,6 +58,15 @@ pub enum Item {
         /// The limit.
         excess: Excess,
     },
+    /// Note the transaction of a write of Keeper's dialect for the audit log. Its reply follows.
+    Logged {
+        /// Connection of the client.
+        connection: ConnId,
+        /// The transaction.
+        payload: bytes::Bytes,
+    },
+    /// Close the connections that speak Keeper's dialect: a znode has taken the place of its flags.
+    RealFlags,
     /// Answer a connect request.
     Session {
         /// Connection of the client.

@@ -21,6 +21,7 @@ pub mod frame;
 pub mod front;
 pub mod inbox;
 pub mod java_address;
+pub mod keeper;
 pub mod limits;
 pub mod meter;
 mod outcome;

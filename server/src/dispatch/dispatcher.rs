@@ -162,6 +162,7 @@ impl Dispatcher {
         holds::begin_if_asked();
         let now_ms = clock::now_ms();
         core.set_heard_through(now_ms);
+        core.speak(services.dialect.clone());
         let one_of = services
             .config
             .ensemble

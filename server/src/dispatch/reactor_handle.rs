@@ -61,6 +61,7 @@ impl ReactorHandle {
         let mut front =
             Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());
         front.audit = services.audit.is_some().then(Default::default);
+        front.speak(services.dialect.clone());
         front.use_clock(clock::now_us);
         if let Some(latency_ms) = services.config.operator.slow_request_ms {
             front.note_slower_than(latency_ms.into());

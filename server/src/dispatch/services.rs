@@ -9,6 +9,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
 use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
+use oxkeeper_replica::keeper::Dialect;
 use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;
@@ -32,6 +33,8 @@ pub struct Services {
     pub health: HealthNotes,
     /// Counted by the core and read by the fronts.
     pub reports: Arc<Reports>,
+    /// Which flags of ClickHouse Keeper's dialect are offered.
+    pub dialect: Arc<Dialect>,
     /// Set by `stmk` and printed by `gtmk`, without another effect.
     pub trace_mask: AtomicI64,
     /// The port for clients, also when the system has chosen it.
@@ -68,6 +71,7 @@ impl Services {
             slow_sync: SlowSync::default(),
             health: HealthNotes::new(now_ms, config.ensemble.is_none()),
             reports: Arc::default(),
+            dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
             secure_client_port: None,

@@ -9,13 +9,15 @@ pub(super) fn counter_of(op: OpCode) -> Option<Counter> {
     Some(match op.kind()? {
         OpKind::Read(kind) => match kind {
             ReadKind::Exists => Counter::OpCountExists,
-            ReadKind::GetData => Counter::OpCountGetData,
+            ReadKind::GetData | ReadKind::KeeperFlags => Counter::OpCountGetData,
             ReadKind::GetAcl => Counter::OpCountGetAcl,
-            ReadKind::GetChildren | ReadKind::GetChildren2 => Counter::OpCountGetChildren,
+            ReadKind::GetChildren | ReadKind::GetChildren2 | ReadKind::FilteredList => {
+                Counter::OpCountGetChildren
+            }
             ReadKind::Ping => Counter::OpCountPing,
             ReadKind::CheckWatches => Counter::OpCountCheckWatches,
             ReadKind::RemoveWatches => Counter::OpCountRemoveWatches,
-            ReadKind::MultiRead => Counter::OpCountMultiRead,
+            ReadKind::MultiRead | ReadKind::KeeperMultiRead => Counter::OpCountMultiRead,
             ReadKind::SetWatches | ReadKind::SetWatches2 => Counter::OpCountSetWatches,
             ReadKind::GetEphemerals => Counter::OpCountGetEphemerals,
             ReadKind::GetAllChildrenNumber => Counter::OpCountGetAllChildrenNumber,
@@ -26,11 +28,13 @@ pub(super) fn counter_of(op: OpCode) -> Option<Counter> {
             WriteKind::Create
             | WriteKind::Create2
             | WriteKind::CreateContainer
-            | WriteKind::CreateTtl => Counter::OpCountCreate,
-            WriteKind::Delete => Counter::OpCountDelete,
+            | WriteKind::CreateTtl
+            | WriteKind::CreateIfNotExists => Counter::OpCountCreate,
+            WriteKind::Delete | WriteKind::RemoveRecursive => Counter::OpCountDelete,
             WriteKind::SetData => Counter::OpCountSetData,
             WriteKind::SetAcl => Counter::OpCountSetAcl,
-            WriteKind::Multi => Counter::OpCountMulti,
+            WriteKind::Multi | WriteKind::KeeperMulti => Counter::OpCountMulti,
+            WriteKind::CheckNotExists => Counter::OpCountCheck,
             WriteKind::Reconfig => Counter::OpCountReconfig,
         },
         OpKind::Control(kind) => match kind {

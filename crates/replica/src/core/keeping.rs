@@ -424,6 +424,7 @@ impl Core {
     /// Serves as a learner, now that the fate of every earlier request is known.
     pub(super) fn learn(&mut self, now: Now, tree: &Tree) {
         self.role = Role::Learning(Learning::default());
+        self.review_dialect(tree);
         self.resume(now, tree);
     }
 

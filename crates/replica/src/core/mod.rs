@@ -33,6 +33,7 @@ mod handing_over;
 mod in_flight;
 mod incoming;
 mod interface;
+mod keeper;
 mod keeping;
 mod leading;
 mod learning;
@@ -102,6 +103,7 @@ pub struct Core {
     clients: Clients,
     keeping: Keeping,
     cxids: Cxids,
+    dialect: Arc<crate::keeper::Dialect>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// Global sessions that have ended in this term, if local sessions are enabled.
@@ -180,6 +182,7 @@ impl Core {
             clients: Clients::default(),
             keeping: Keeping::default(),
             cxids: Cxids::default(),
+            dialect: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
             ended: Ended::default(),
             read_only_at_ms: None,

@@ -32,6 +32,7 @@ impl Core {
             self.read_only_at_ms = None;
             self.stop_keeping();
             self.role = Role::ReadOnly;
+            self.review_dialect(tree);
             self.outputs.push_back(Output::Serve(Service::ReadOnly));
             self.let_in();
         }
@@ -65,6 +66,14 @@ impl Core {
     /// Closes a session, which is the only write that a read-only front submits.
     pub(super) fn close_read_only(&mut self, write: Write) {
         let Write { connection, session, xid, op, before, received_ms, .. } = write;
-        self.close_local(Origin { connection, session, xid, op, before, received_ms });
+        self.close_local(Origin {
+            connection,
+            session,
+            xid,
+            op,
+            before,
+            received_ms,
+            request: None,
+        });
     }
 }

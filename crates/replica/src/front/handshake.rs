@@ -31,6 +31,9 @@ impl Front {
             info!("Closing the connection from {peer}: ZooKeeperServer not running");
             return Flow::Drop;
         }
+        if !self.check_version(context, bytes) {
+            return Flow::Drop;
+        }
         let Ok(request) = ConnectRequest::read(&mut r) else {
             warn!("Closing the connection from {peer}: its first frame is no connect request");
             return Flow::Drop;

@@ -35,8 +35,9 @@ impl Front {
     /// are left out: the tree reports those for as long as it holds them.
     #[cold]
     pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
-        const OF_ONE_NODE: [OpCode; 5] = [
+        const OF_ONE_NODE: [OpCode; 6] = [
             OpCode::CREATE,
+            OpCode::CREATE_IF_NOT_EXISTS,
             OpCode::CREATE2,
             OpCode::CREATE_CONTAINER,
             OpCode::CREATE_TTL,

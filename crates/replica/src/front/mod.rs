@@ -22,6 +22,7 @@ mod delays;
 mod events;
 mod forecast;
 mod handshake;
+mod keeper;
 mod leases;
 mod liveness;
 mod log_gate;
@@ -172,6 +173,8 @@ struct Connection {
     is_held: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
     has_left: bool,
+    /// The flags of Keeper's dialect that it has read.
+    keeper: oxkeeper_proto::keeper::Features,
     last_touch: LastTouch,
     /// The connect request while it waits for a leader.
     request: Option<Box<[u8]>>,
@@ -240,6 +243,7 @@ pub struct Front {
     runs: Runs,
     pace: Pace,
     rules: Rules,
+    keeper: keeper::Keeper,
     /// When connections that wait for a rate limit or for memory are looked at again. Some may be
     /// gone.
     timers: BinaryHeap<Reverse<(u64, ConnId)>>,
@@ -317,6 +321,7 @@ impl Front {
             runs: Runs::default(),
             pace: Pace::default(),
             rules: Rules::default(),
+            keeper: Default::default(),
             timers: BinaryHeap::new(),
             pressure: Pressure::Low,
             reserved_bytes: 0,
@@ -344,6 +349,7 @@ impl Front {
             is_ended: false,
             is_held: false,
             has_left: false,
+            keeper: Default::default(),
             last_touch: LastTouch::default(),
             request: None,
             is_admitted: false,

@@ -124,6 +124,12 @@ impl Front {
                     self.runnable.push(id.slot);
                 }
             }
+            Item::Logged { connection: id, payload } => {
+                if let Some(audit) = &mut self.audit {
+                    audit.logged(id, payload);
+                }
+            }
+            Item::RealFlags => self.end_marks(outlets),
             Item::LetIn => self.lets_in = true,
             Item::AskIfOpen { connection: id } => {
                 let Some(connection) =
@@ -234,7 +240,8 @@ impl Front {
         let ends_waiting = match service {
             Service::None => true,
             Service::Waiting => false,
-            Service::Kept | Service::ReadOnly | Service::Full => return,
+            Service::Full => return self.review_marks(outlets),
+            Service::Kept | Service::ReadOnly => return,
         };
         for (slot, connection) in self.connections.iter_mut().enumerate() {
             let is_served =
