@@ -28,5 +28,5 @@ pub use members::{last_seen, show_members};
 pub use open::open;
 pub use reader::{Arrival, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
-pub use replay::{place, replay, write_whole};
+pub use replay::{Reached, Stop, place, replay, replay_to, write_whole};
 pub use standing::claims;

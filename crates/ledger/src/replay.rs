@@ -2,11 +2,14 @@
 
 use crate::ledger::LedgerError;
 use crate::read_ahead::each_record;
-use oxkeeper_proto::Zxid;
+use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
+use oxkeeper_proto::{Mark, Milestone, Zxid};
+use oxkeeper_store::Store;
 use oxkeeper_store::recovery::Replay;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotFile, SnapshotWriter};
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
+use oxkeeper_zab::Tail;
 use std::io::{self, Write as _};
 
 /// Sets the last zxid of a tree that was loaded from a snapshot. Java's snapshots are fuzzy: the
@@ -29,15 +32,76 @@ pub fn place(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDigest>) {
 pub fn replay(
     tree: &mut Tree,
     log: &Replay,
+    record: impl FnMut(Zxid, &[u8]),
+    mismatch: impl FnMut(DigestMismatch),
+) -> Result<bool, LedgerError> {
+    replay_until(tree, log, None, false, record, mismatch).map(|reached| reached.is_right)
+}
+
+/// Where the tree of the process before a reload has stopped.
+#[derive(Clone, Copy, Debug)]
+pub struct Stop {
+    /// Its last transaction.
+    pub at: Milestone,
+    /// Whether the log may go on behind it. Only a member learns later what becomes of that part.
+    pub may_have_tail: bool,
+}
+
+/// The outcome of [`replay_to`].
+#[derive(Debug)]
+pub struct Reached {
+    /// The result of [`replay`], for the transactions that were applied.
+    pub is_right: bool,
+    /// The transactions behind the stop, which were not applied. `None` if there was no stop or
+    /// the files do not hold it, so that the whole log was applied.
+    pub tail: Option<Tail>,
+}
+
+/// Does the same as [`replay`], but leaves the tree at `stop` if the files hold that transaction
+/// (`resumed-exactly`). Records behind it are reported, too.
+///
+/// A fuzzy snapshot needs no care here. A server serves only when it has applied everything that
+/// its snapshot may contain, so a stop never lies inside that range.
+///
+/// # Errors
+/// Those of [`replay`].
+pub fn replay_to(
+    tree: &mut Tree,
+    store: &Store,
+    log: &Replay,
+    stop: Option<Stop>,
+    record: impl FnMut(Zxid, &[u8]),
+    mismatch: impl FnMut(DigestMismatch),
+) -> Result<Reached, LedgerError> {
+    let last = store.logged().last;
+    let at =
+        stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
+    let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
+    // A directory that may have been lost ends with -1, and holds not even the empty history.
+    let is_there = store.found().last == last.zxid
+        && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
+    replay_until(tree, log, at, is_there, record, mismatch)
+}
+
+/// `is_there`: the snapshot itself ends with the stop.
+fn replay_until(
+    tree: &mut Tree,
+    log: &Replay,
+    stop: Option<Milestone>,
+    is_there: bool,
     mut record: impl FnMut(Zxid, &[u8]),
     mut mismatch: impl FnMut(DigestMismatch),
-) -> Result<bool, LedgerError> {
-    let mut is_right = true;
+) -> Result<Reached, LedgerError> {
+    let (mut is_right, mut tail) = (true, is_there.then(Tail::new));
     each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
             reason: format!("transaction {zxid} in the log cannot be read: {e}"),
         })?;
         record(zxid, payload);
+        if let Some(tail) = &mut tail {
+            tail.push((zxid, Bytes::copy_from_slice(payload)));
+            return Ok(());
+        }
         let wrong = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if txn.digest.is_some() {
             is_right = wrong.is_none();
@@ -45,9 +109,12 @@ pub fn replay(
         if let Some(wrong) = wrong {
             mismatch(wrong);
         }
+        if stop.is_some_and(|stop| stop.zxid == zxid && !stop.mark.differs(Mark::of(payload))) {
+            tail = Some(Tail::new());
+        }
         Ok(())
     })?;
-    Ok(is_right)
+    Ok(Reached { is_right, tail })
 }
 
 /// Writes a snapshot of the whole tree in one go.

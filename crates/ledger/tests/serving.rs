@@ -51,6 +51,7 @@ fn job(peer_last: Zxid, last: Zxid) -> SyncJob {
         peer_mark: Mark::UNKNOWN,
         begins: None,
         must_snap: false,
+        wants_diff: false,
         files_through: last,
         cached: Vec::new(),
         through: last,

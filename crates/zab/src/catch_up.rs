@@ -13,6 +13,15 @@ use log::info;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 
+/// The byte behind the epoch in ACKEPOCH by which a learner sets [`SyncJob::wants_diff`]. Leaders
+/// that do not know it read only the epoch.
+pub(crate) const WANTS_DIFF: u8 = 1;
+
+/// Returns whether the data of an ACKEPOCH has [`WANTS_DIFF`].
+pub(crate) fn wants_diff(packet: &Packet) -> bool {
+    packet.data.as_ref().is_some_and(|data| data.get(4) == Some(&WANTS_DIFF))
+}
+
 /// The catch-up of a learner from the files, because the leader's memory does not reach back
 /// far enough.
 ///
@@ -34,6 +43,9 @@ pub struct SyncJob {
     pub begins: Option<Bytes>,
     /// Whether only a snapshot will do. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
     pub must_snap: bool,
+    /// Whether a snapshot would disconnect clients that the learner has kept over a reload, so
+    /// that a longer part of the log is worth sending.
+    pub wants_diff: bool,
     /// The last transaction that may be read from the files.
     pub files_through: Zxid,
     /// The transactions behind `files_through`, without a hole.
@@ -217,6 +229,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
                 peer_mark: last_mark(learner),
                 begins: reads_marks.then(|| encode_milestones(history.begins().list())),
                 must_snap: plan.is_some(),
+                wants_diff: learner.wants_diff,
                 files_through: history.base().min(through),
                 cached: history.known(through).cloned().collect(),
                 through,

@@ -305,6 +305,14 @@ impl History {
         };
     }
 
+    /// Makes the end of a new history a tail that is not committed. All of it stays durable.
+    pub fn restore_tail(&mut self, applied: Milestone, tail: Vec<(Zxid, Bytes)>) {
+        let Some((last, _)) = tail.last() else { return };
+        debug_assert!(*last == self.last_logged && self.committed.is_empty());
+        (self.base, self.base_mark) = (applied.zxid, applied.mark);
+        (self.last_committed, self.tail) = (applied.zxid, tail.into());
+    }
+
     /// Drops everything from `from` on after a failed log write. Returns whether anything was
     /// dropped.
     pub fn withdraw(&mut self, from: Zxid, outputs: &mut VecDeque<Output>) -> bool {

@@ -58,6 +58,8 @@ pub(crate) struct Learner {
     pub takes_leases: bool,
     /// The last transaction that it had before its catch-up.
     pub last: Zxid,
+    /// See [`crate::SyncJob::wants_diff`].
+    pub wants_diff: bool,
     /// Where its catch-up comes from.
     source: Source,
     heard_ms: u64,
@@ -90,6 +92,7 @@ impl Learner {
             past: None,
             takes_leases: false,
             last: Zxid::ZERO,
+            wants_diff: false,
             source: Source::Memory,
             heard_ms: now_ms,
             accepted: 0,

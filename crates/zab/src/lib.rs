@@ -55,7 +55,7 @@ pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange
 pub use packet::{Packet, PacketError, PacketKind};
 pub use peer::{
     Departure, Durable, ElectionCause, Input, LeaderView, LearnerPort, LearnerView, LinkId, Peer,
-    PeerCounts, PeerOptions, Role, SyncOrigin,
+    PeerCounts, PeerOptions, Role, SyncOrigin, Tail, Tenure,
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};

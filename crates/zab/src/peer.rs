@@ -7,6 +7,7 @@
 
 mod hand_over;
 mod prospects;
+mod reload;
 mod silence;
 mod status;
 mod waiting;
@@ -31,6 +32,7 @@ use silence::Doubts;
 use std::collections::VecDeque;
 
 pub use prospects::WITHOUT_PROSPECT_MS;
+pub use reload::{Tail, Tenure};
 
 pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
 pub use crate::options::{Durable, PeerOptions};
@@ -475,6 +477,21 @@ impl Peer {
         }
     }
 
+    /// Returns when the leader of a role that serves was last confirmed, and whether it grants
+    /// leases.
+    fn confirmation(&self, now_ms: u64) -> Option<(u64, bool)> {
+        match &self.state {
+            State::Leading(leading) if leading.is_established() => {
+                let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
+                Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
+            }
+            State::Following(following) if following.is_serving() => {
+                Some((following.last_heard_ms(&self.shared), following.is_leased()))
+            }
+            _ => None,
+        }
+    }
+
     /// Ends the role.
     fn leave(&mut self, now_ms: u64, reason: Reason) {
         info!("Back to the election: {reason}");
@@ -509,17 +526,7 @@ impl Peer {
             }
             _ => {}
         }
-        let served = match &self.state {
-            State::Leading(leading) if leading.is_established() => {
-                let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
-                Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
-            }
-            State::Following(following) if following.is_serving() => {
-                Some((following.last_heard_ms(&self.shared), following.is_leased()))
-            }
-            _ => None,
-        };
-        if let Some((confirmed_ms, was_leased)) = served {
+        if let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) {
             self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
             (self.prospect_ms, self.served) = (now_ms, Some((self.shared.current, was_leased)));
         }

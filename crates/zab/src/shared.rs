@@ -80,6 +80,9 @@ pub(crate) struct Shared {
     pub must_pause: bool,
     /// The tree differs from the leader's, so the next leader is asked for a snapshot.
     pub has_diverged: bool,
+    /// Clients were adopted in a reload, and a snapshot would disconnect them. Until this server
+    /// serves, it asks for a DIFF even if that is long.
+    pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub left_for_snapshot: Option<i64>,
     /// A member has promised this epoch, which the quorum did not know. A new leader takes a later
@@ -133,6 +136,7 @@ impl Shared {
             refuses_leader: false,
             must_pause: false,
             has_diverged: durable.has_diverged,
+            wants_diff: false,
             left_for_snapshot: None,
             epoch_floor: 0,
             confirmed_ms: 0,

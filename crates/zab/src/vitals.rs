@@ -216,6 +216,16 @@ impl State {
         }
     }
 
+    pub fn base_ms(&self) -> u64 {
+        self.base_ms
+    }
+
+    /// Goes on with the lease of the process before a reload. It has not lapsed in between.
+    pub fn restore(&mut self, base_ms: u64) {
+        self.base_ms = base_ms;
+        self.readers.iter().for_each(|lease| lease.renew(base_ms, 0));
+    }
+
     /// Moves the base forward.
     pub fn renew(&mut self, now_ms: u64, base_ms: u64) {
         if base_ms > self.base_ms {

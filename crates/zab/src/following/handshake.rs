@@ -1,12 +1,12 @@
 //! How a learner connects and promises the leader's epoch, or refuses to.
 
 use super::{Following, Stage};
+use crate::catch_up::WANTS_DIFF;
 use crate::output::{Output, PeerStep};
 use crate::packet::{Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind};
 use crate::peer::LinkId;
 use crate::shared::{LINK_BROKEN, Reason, Shared, epoch_of, epoch_zxid};
 use crate::waiting::{JoinStep, Obstacle};
-use bytes::Bytes;
 use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
@@ -237,8 +237,9 @@ impl Following {
         self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };
-        let data = Bytes::copy_from_slice(&(current as i32).to_be_bytes());
-        self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data));
+        let mut data = (current as i32).to_be_bytes().to_vec();
+        data.extend((shared.wants_diff && self.is_upstream_ours).then_some(WANTS_DIFF));
+        self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));
         self.stage = Stage::Deciding;
     }
 }

@@ -147,6 +147,7 @@ impl Leading {
         };
         let learner = &mut self.learners[at];
         learner.last = packet.zxid;
+        learner.wants_diff = crate::catch_up::wants_diff(packet);
         learner.stage = Stage::Promised;
         learner.was_member |= learner.past.is_none() && current > 0;
         if self.phase != Phase::Promises {

@@ -35,6 +35,7 @@ impl Peer {
         }
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
         (self.shared.obstacle, self.shared.unanswered) = (None, None);
+        self.shared.wants_diff = false;
         self.watch_prospects(now_ms);
         let ms = now_ms.saturating_sub(since_ms);
         let epoch = self.epoch();

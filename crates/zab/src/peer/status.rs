@@ -42,8 +42,7 @@ impl Peer {
     /// requests to earlier leaders (`settled-first`). Not for an observer that a follower feeds,
     /// nor where an oracle lets one of two voters go on alone.
     pub fn settles_requests(&self) -> bool {
-        self.shared.oracle.is_none()
-            && !matches!(&self.state, State::Following(following) if following.is_fed())
+        self.shared.oracle.is_none() && !self.is_fed()
     }
 
     /// Whether the leader's next answer to a `sync` decides what became of requests that this

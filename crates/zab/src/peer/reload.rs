@@ -1,0 +1,91 @@
+//! What a peer leaves to the process that replaces its own (`docs/internals/reload.md`).
+//!
+//! The new process starts from the files like any other. It only has to know more than they say:
+//! which end of the log its tree lacks, and on what terms the clients were served.
+
+use super::{Peer, State};
+use crate::history::Lookup;
+use crate::lease::{LEAST_ANSWER_MS, UNLIMITED};
+use bytes::Bytes;
+use oxkeeper_proto::{Mark, Milestone, Zxid};
+
+/// Transactions that are logged and not applied, oldest first.
+pub type Tail = Vec<(Zxid, Bytes)>;
+
+/// The terms on which a member serves its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tenure {
+    /// The epoch of its leader.
+    pub epoch: i64,
+    /// When that leader was last confirmed here, milliseconds.
+    pub confirmed_ms: u64,
+    /// The base of its lease, or [`UNLIMITED`].
+    pub base_ms: u64,
+    /// Whether the leader grants leases. Otherwise a base is only the leader's last message.
+    pub is_leased: bool,
+}
+
+impl Tenure {
+    /// Returns whether every client may be answered at this time, whatever its timeout.
+    pub fn is_fresh(&self, now_ms: u64) -> bool {
+        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < LEAST_ANSWER_MS
+    }
+}
+
+impl Peer {
+    /// Returns the terms of the present role; `None` unless it serves.
+    pub fn tenure(&self, now_ms: u64) -> Option<Tenure> {
+        let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
+        let base_ms = self.shared.vitals.lock().base_ms();
+        Some(Tenure { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
+    }
+
+    /// Whether a lease covers the sessions of this member's clients.
+    pub fn has_lease(&self) -> bool {
+        self.shared.vitals.lock().base_ms() != UNLIMITED
+    }
+
+    /// Returns the last committed transaction.
+    pub fn committed_milestone(&self) -> Milestone {
+        let zxid = self.last_committed();
+        match self.shared.history.seek(zxid) {
+            Lookup::At(mark) => Milestone { zxid, mark },
+            Lookup::Absent | Lookup::Beyond | Lookup::Earlier => {
+                Milestone { zxid, mark: Mark::UNKNOWN }
+            }
+        }
+    }
+
+    /// Returns whether a reconfiguration is logged and not committed.
+    pub fn is_reconfiguring(&self) -> bool {
+        let mut tail = self.shared.history.tail_after(self.last_committed());
+        tail.any(|(_, payload)| self.shared.reconfiguration(payload).is_some())
+    }
+
+    /// Whether this server is an observer that a follower feeds.
+    pub fn is_fed(&self) -> bool {
+        matches!(&self.state, State::Following(following) if following.is_fed())
+    }
+
+    /// `syncLimit` in milliseconds.
+    pub fn sync_limit_ms(&self) -> u64 {
+        self.shared.ticks_ms(self.shared.options.sync_limit)
+    }
+
+    /// Tells a new peer that the tree ends with `applied`, and the log goes on with `tail`. These
+    /// are committed or truncated like the tail of a role that has ended.
+    pub fn restore_tail(&mut self, applied: Milestone, tail: Tail) {
+        self.shared.history.restore_tail(applied, tail);
+    }
+
+    /// Tells a new peer that clients of an earlier process are still connected. Their lease goes
+    /// on from its old base, and the leader is asked to avoid a snapshot.
+    pub fn restore_tenure(&mut self, tenure: Tenure) {
+        self.shared.confirmed_ms = tenure.confirmed_ms;
+        self.shared.wants_diff = true;
+        self.shared.vitals.lock().restore(tenure.base_ms);
+        // Without a lease this stays unset, so that the way back to the same leader counts as a
+        // prospect. The deadline of each connection bounds it.
+        self.served = tenure.is_leased.then_some((tenure.epoch, true));
+    }
+}
