@@ -29,5 +29,6 @@ mod overlay;
 pub mod prepare;
 pub mod read;
 mod refusals;
+pub mod reload;
 pub mod request;
 pub mod sessions;

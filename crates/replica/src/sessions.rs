@@ -286,6 +286,12 @@ impl SessionTracker {
         self.sessions.is_empty()
     }
 
+    /// Returns all sessions, each with its deadline in milliseconds of the monotonic clock.
+    pub fn all(&self) -> impl Iterator<Item = (SessionId, &Session, u64)> {
+        let deadline_ms = |session: &Session| self.paused_ms.wrapping_add_signed(session.deadline);
+        self.sessions.iter().map(move |(id, session)| (*id, session, deadline_ms(session)))
+    }
+
     /// Returns the buckets by deadline, for `dump`.
     pub fn buckets(&self) -> impl Iterator<Item = (u64, &BTreeSet<SessionId>)> {
         self.buckets

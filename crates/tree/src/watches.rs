@@ -8,9 +8,11 @@
 //! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_some`].
 
 mod census;
+mod reload;
 mod reports;
 
 pub use census::PathCensus;
+pub use reload::Kinds;
 pub use reports::{WatchSummary, cost_of_path};
 
 use crate::apply::Change;

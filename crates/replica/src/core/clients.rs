@@ -26,7 +26,7 @@ pub(super) struct Clients {
     /// Sessions kept over an election whose connections have not been found open since.
     pub unproven: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
-    strayed: HashSet<SessionId>,
+    pub strayed: HashSet<SessionId>,
 }
 
 impl Clients {
@@ -36,6 +36,11 @@ impl Clients {
 
     pub fn connection(&self, session: SessionId) -> Option<ConnId> {
         self.attached.get(&session).map(|attached| attached.connection)
+    }
+
+    /// Returns the end of the log when the session's client came here.
+    pub fn since(&self, session: SessionId) -> Option<Zxid> {
+        self.attached.get(&session).map(|attached| attached.since)
     }
 
     /// Returns all sessions with a connection, and its timeout in milliseconds.

@@ -22,7 +22,7 @@ pub(super) struct Cxids {
     pub resumed: HashSet<ConnId>,
     /// The present request is handed on.
     pub is_handed_on: bool,
-    counter: u32,
+    pub counter: u32,
 }
 
 impl Core {
@@ -43,7 +43,7 @@ impl Core {
         if !needs_own_cxid {
             return xid;
         }
-        cxids.counter = (cxids.counter + 1) % (1 << COUNTER_BITS);
+        cxids.counter = cxids.counter.wrapping_add(1) % (1 << COUNTER_BITS);
         i32::MIN + (i32::from(self.options.sid) << COUNTER_BITS) + cxids.counter.cast_signed()
     }
 }

@@ -26,12 +26,16 @@ use log::info;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::DiskStep;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use oxkeeper_zab::{DiskStep, Tenure};
 use std::collections::BTreeMap;
 
 /// The largest request that goes to a second leader, with the identities of its client.
 const MOST_HANDED_ON_BYTES: usize = 64 << 10;
+/// How long the clients of a reloaded member wait without the prospect of a leader, milliseconds.
+/// A working leader is none before it has answered, and the new process first has to resolve
+/// names, connect to the others and log in.
+const RELOADED_PATIENCE_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
@@ -65,6 +69,16 @@ pub(super) struct Keeping {
     /// Held requests to open or resume a session.
     session_requests: Vec<Input>,
     held: BTreeMap<ConnId, Vec<Held>>,
+    /// The clients come from the process before a reload, and this one has not served yet. They
+    /// are kept whatever `limit_ms` says, and none of their requests was in flight.
+    is_reloaded: bool,
+}
+
+impl Keeping {
+    /// Whether clients outlast a role that has not served, and new ones wait for a leader.
+    fn is_on(&self) -> bool {
+        self.limit_ms > 0 || self.is_reloaded
+    }
 }
 
 /// Settings and time.
@@ -77,6 +91,25 @@ impl Core {
             self.keeping.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
         }
+    }
+
+    /// Keeps the clients of the process before a reload, as if its role had just ended.
+    pub(super) fn keep_reloaded(&mut self, tenure: Tenure) {
+        self.keeping.is_reloaded = true;
+        self.keeping.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
+        self.keeping.patience_ms = RELOADED_PATIENCE_MS;
+        self.keeping.epoch = tenure.epoch;
+        self.keeping.committed = self.zab.last_committed();
+    }
+
+    /// Disconnects a kept client at this time, unless a leader is found before.
+    pub(super) fn keep_until(&mut self, session: SessionId, until_ms: u64) {
+        self.keeping.ends.entry(until_ms).or_default().push(session);
+    }
+
+    /// Ends the wait for a leader without disconnecting anybody.
+    pub(super) fn stop_waiting(&mut self) {
+        self.keeping.until_ms = None;
     }
 
     pub(super) fn next_end_ms(&self) -> Option<u64> {
@@ -136,7 +169,7 @@ impl Core {
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
-            Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.limit_ms > 0 => {
+            Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.is_on() => {
                 return;
             }
             Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
@@ -354,7 +387,7 @@ impl Core {
         });
     }
 
-    fn is_here(&self, session: SessionId, connection: ConnId) -> bool {
+    pub(super) fn is_here(&self, session: SessionId, connection: ConnId) -> bool {
         self.clients.connection(session).or_else(|| self.local.get(session)?.connection())
             == Some(connection)
     }
@@ -444,6 +477,11 @@ impl Core {
     /// Returns whether the history here shows what became of every request in flight
     /// (`settled-first`).
     fn is_settled(&self) -> bool {
+        if self.keeping.is_reloaded {
+            // There are no such requests (`stopped-quiet`). But a new leader expects no kept
+            // clients behind an observer master, and would not wait for their report.
+            return !self.zab.is_fed() || self.zab.epoch() == self.keeping.epoch;
+        }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
         // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
         // the old leader may still carry the request out, and handing it on would do it twice.
@@ -463,6 +501,7 @@ impl Core {
         self.keeping.patience_ms = WITHOUT_PROSPECT_MS;
         self.outputs.push_back(Output::Serve(Service::Full));
         self.let_in();
+        self.keeping.is_reloaded = false;
         self.clients.begin_term();
         // Requests in flight are older than those held during the election, so they go first.
         let later = std::mem::take(&mut self.keeping.held);
@@ -492,7 +531,7 @@ impl Core {
 
     /// Lets clients in that have waited, when everything committed is applied.
     pub(super) fn let_in(&mut self) {
-        if self.keeping.limit_ms > 0 {
+        if self.keeping.is_on() {
             self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
         }
     }

@@ -16,6 +16,7 @@
 //! | `keeping` | clients and requests between two leaders |
 //! | `reading` | a member without a leader: only reads are served |
 //! | `handing_over` | a leader that ends its role as planned |
+//! | `reloading` | sessions and clients from one process to the next |
 //! | `turns` | heavy writes, which wait for their turn |
 //! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
@@ -39,6 +40,7 @@ mod leading;
 mod learning;
 mod local;
 mod reading;
+mod reloading;
 mod returning;
 mod turns;
 

@@ -43,6 +43,21 @@ impl Exchanges {
     pub(super) fn is_away(&self, slot: u32) -> bool {
         matches!(self.by_slot.get(&slot), Some(Exchange::Away))
     }
+
+    /// Returns whether the connection has begun its login and not finished it.
+    pub(super) fn is_unfinished(&self, slot: u32) -> bool {
+        matches!(self.by_slot.get(&slot), Some(Exchange::Open(_) | Exchange::Away))
+    }
+
+    /// Returns whether the connection has had its one login.
+    pub(super) fn is_over(&self, slot: u32) -> bool {
+        matches!(self.by_slot.get(&slot), Some(Exchange::Over))
+    }
+
+    /// Notes that the connection has had its login in the process before a reload.
+    pub(super) fn set_over(&mut self, slot: u32) {
+        self.by_slot.insert(slot, Exchange::Over);
+    }
 }
 
 /// A step of a SASL exchange that may block.

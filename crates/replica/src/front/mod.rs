@@ -29,6 +29,7 @@ mod log_gate;
 mod long_frames;
 mod on_call;
 mod pace;
+mod reloading;
 mod replies;
 mod requests;
 mod slow;
@@ -223,6 +224,8 @@ pub struct Front {
     waiting: VecDeque<ConnId>,
     /// Whether they are let in: the history of the present leader is applied.
     lets_in: bool,
+    /// See [`Front::quiesce`].
+    is_quiescing: bool,
     /// When the throttle may have tokens for them, milliseconds.
     throttled_until_ms: Option<u64>,
     lease: LeaseView,
@@ -309,6 +312,7 @@ impl Front {
             runnable: Vec::new(),
             waiting: VecDeque::new(),
             lets_in: false,
+            is_quiescing: false,
             throttled_until_ms: None,
             lease: LeaseView::default(),
             bodies: Blocks::default(),

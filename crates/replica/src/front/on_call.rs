@@ -137,6 +137,11 @@ impl Front {
         std::mem::take(&mut bar.has_returned)
     }
 
+    /// Returns the barred sessions, each with the end of its bar.
+    pub(crate) fn bars(&self) -> impl Iterator<Item = (SessionId, u64)> {
+        self.on_call.bars.iter().map(|(session, bar)| (*session, bar.until_ms))
+    }
+
     /// Returns whether the connection may not resume this session. Once the session has ended, its
     /// client is let through to learn that.
     pub(super) fn is_barred(&mut self, context: &Context<'_>, session: SessionId) -> bool {

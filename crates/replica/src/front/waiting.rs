@@ -47,6 +47,7 @@ impl Front {
         self.throttled_until_ms = None;
         if self.waiting.is_empty()
             || !self.lets_in
+            || self.is_quiescing
             || !matches!(self.service, Service::Full | Service::ReadOnly)
         {
             return;

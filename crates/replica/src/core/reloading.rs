@@ -1,0 +1,273 @@
+//! The core's part of a reload ([`crate::reload`]): sessions, their owners, and the deadlines by
+//! which clients have to be told.
+
+use super::{Core, LocalSessions, Output, Role};
+use crate::inbox::Service;
+use crate::reload::{Busy, Connection, Serving, State, Tolerance, TrackedSession};
+use crate::request::{ConnId, Now};
+use crate::sessions::{Owner, SessionTracker};
+use log::warn;
+use oxkeeper_proto::{SessionId, Standing, mutant};
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::lease::{self, UNLIMITED};
+use oxkeeper_zab::{Tail, Tenure};
+
+/// The old process.
+impl Core {
+    /// Returns the longest pause that a connection with this session bears.
+    pub(crate) fn tolerance(&self, tree: &Tree, session: SessionId, own_ms: i32) -> Tolerance {
+        let timeout_ms = shorter_timeout_ms(tree, session, own_ms);
+        // An idle client pings after a third of its timeout, and gives up after two.
+        let mut pause_ms = u64::from(timeout_ms.unsigned_abs()) / 3;
+        if !self.zab.is_standalone() && !self.is_read_only() {
+            pause_ms = pause_ms.min(self.zab.sync_limit_ms());
+            if !self.zab.has_lease() && self.local.get(session).is_none() {
+                // This leader counts on during the pause, from a ping that may be a third of the
+                // timeout old. It asks for reports twice in a tick, so one half tick may be lost
+                // before the pause and one after it.
+                let left_ms = u64::from(timeout_ms.unsigned_abs()) * 2 / 3;
+                pause_ms = pause_ms.min(left_ms.saturating_sub(self.options.tick_ms));
+            }
+        }
+        Tolerance { pause_ms, session, timeout_ms }
+    }
+
+    /// Returns the state without connections.
+    pub(crate) fn export(&self, now: Now, tree: &Tree) -> Result<State, Busy> {
+        let serving = self.serving(now)?;
+        if serving != Serving::Nobody {
+            self.check_stopped(tree, serving)?;
+        }
+        let mut sessions: Vec<_> = tracked(now, &self.local, true).collect();
+        if serving == Serving::Alone {
+            sessions.extend(tracked(now, &self.sessions, false));
+        }
+        sessions.sort_unstable_by_key(|session| session.id);
+        let mut heard: Vec<_> = self.clients.touched.iter().map(|(id, ms)| (*id, *ms)).collect();
+        heard.sort_unstable();
+        Ok(State {
+            stopped_ms: now.mono_ms,
+            server: self.zab.me().0,
+            serving,
+            last: self.zab.committed_milestone(),
+            next_session: self.next_session,
+            cxid_counter: self.cxids.counter,
+            sessions,
+            heard,
+            bars: Vec::new(),
+            connections: Vec::new(),
+            extra: Vec::new(),
+        })
+    }
+
+    fn serving(&self, now: Now) -> Result<Serving, Busy> {
+        match self.role {
+            _ if self.zab.is_standalone() => Ok(Serving::Alone),
+            Role::ReadOnly => Ok(Serving::ReadOnly),
+            Role::Looking if self.clients.len() == 0 && self.local.is_empty() => {
+                Ok(Serving::Nobody)
+            }
+            Role::Leading | Role::Learning(_) if !self.zab.is_handing_over() => {
+                let tenure = self.zab.tenure(now.mono_ms).ok_or(Busy::Election)?;
+                // With a fresh lease no output is held, and no lapse is left for a front to find.
+                let is_fresh = tenure.is_fresh(now.mono_ms);
+                is_fresh.then_some(Serving::Member(tenure)).ok_or(Busy::OutOfTouch)
+            }
+            Role::Looking
+            | Role::Elected(_)
+            | Role::Returning
+            | Role::Leading
+            | Role::Learning(_) => Err(Busy::Election),
+        }
+    }
+
+    fn check_stopped(&self, tree: &Tree, serving: Serving) -> Result<(), Busy> {
+        // What a leader has proposed for other members is left in its log, like any tail. A
+        // standalone server has nobody who would commit one.
+        let may_have_tail = serving != Serving::Alone && matches!(self.role, Role::Leading);
+        let is_in_flight = self.in_flight.iter().any(|it| it.origin.is_some() || !may_have_tail);
+        if is_in_flight && !mutant!(ReloadedInFlight) {
+            return Err(Busy::Requests);
+        }
+        if !self.outputs.is_empty() || tree.last_zxid() != self.zab.last_committed() {
+            return Err(Busy::Work);
+        }
+        // A start looks for the last proposed configuration in the tree, which would lack this one.
+        if self.zab.is_reconfiguring() { Err(Busy::Reconfiguration) } else { Ok(()) }
+    }
+
+    /// Adds what the core knows of a connection. Returns false if its session has ended or moved.
+    pub(crate) fn describe(
+        &self,
+        tree: &Tree,
+        state: &State,
+        id: ConnId,
+        connection: &mut Connection,
+    ) -> bool {
+        let session = connection.session;
+        connection.since = self.clients.since(session).unwrap_or(self.zab.last_logged());
+        connection.has_strayed = self.clients.has_strayed(session);
+        connection.is_resumed = self.cxids.resumed.contains(&id);
+        if let (Serving::Member(tenure), None) = (state.serving, self.local.get(session)) {
+            let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
+            connection.deadline_ms = deadline_ms(tenure, state.stopped_ms, timeout_ms)
+                .min(tenure.confirmed_ms + self.zab.sync_limit_ms());
+        }
+        self.is_here(session, id)
+            || self.sessions.get(session).is_some_and(|known| known.connection() == Some(id))
+    }
+}
+
+/// The new process.
+impl Core {
+    /// Takes over the sessions. Returns how their connections are served; `None` if they are not.
+    pub(crate) fn take_over(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        state: &State,
+        tail: Option<Tail>,
+    ) -> Option<Service> {
+        // The wall clock, with which ids begin, may have been set back.
+        if state.next_session.server_id() == self.next_session.server_id() {
+            self.next_session = self.next_session.max(state.next_session);
+        }
+        self.cxids.counter = state.cxid_counter;
+        // Files with a hole, or with wrong digests, make another tree under the same zxid.
+        let is_exact = tail.is_some()
+            && tree.last_zxid() == state.last.zxid
+            && self.zab.standing() != Standing::Gap;
+        if let Some(tail) = tail {
+            self.zab.restore_tail(state.last, tail);
+        }
+        let service = self
+            .service_after(state, is_exact)
+            .inspect_err(|reason| warn!("The clients from before the reload are closed: {reason}"))
+            .ok()??;
+        match state.serving {
+            Serving::Member(mut tenure) => {
+                if mutant!(LeaseBegunAnew) {
+                    tenure.base_ms = tenure.base_ms.max(now.mono_ms);
+                }
+                self.zab.restore_tenure(tenure);
+                self.keep_reloaded(tenure);
+                self.clients.touched.extend(state.heard.iter().copied());
+            }
+            Serving::ReadOnly => {
+                (self.role, self.read_only_at_ms) = (Role::ReadOnly, None);
+                self.stop_waiting();
+            }
+            Serving::Alone | Serving::Nobody => {}
+        }
+        if state.serving != Serving::Alone {
+            // The service with which a start begins would make the fronts close the connections.
+            self.outputs.retain(|output| !matches!(output, Output::Serve(_)));
+            self.outputs.push_back(Output::Serve(service));
+        }
+        self.restore_sessions(now, tree, &state.sessions);
+        Some(service)
+    }
+
+    /// Returns how the clients of a state are served at first; `None` if there were none.
+    fn service_after(
+        &self,
+        state: &State,
+        is_exact: bool,
+    ) -> Result<Option<Service>, &'static str> {
+        let is_same_server = self.zab.is_standalone() == (state.serving == Serving::Alone)
+            && self.zab.me().0 == state.server;
+        match state.serving {
+            Serving::Nobody => Ok(None),
+            _ if !is_same_server => Err("the configuration makes this another server"),
+            _ if !is_exact => Err("the files do not make the tree that they have seen"),
+            Serving::ReadOnly if self.options.read_only_after_ms.is_none() => {
+                Err("read-only mode is no longer enabled")
+            }
+            Serving::ReadOnly => Ok(Some(Service::ReadOnly)),
+            Serving::Alone => Ok(Some(Service::Full)),
+            Serving::Member(_) => Ok(Some(Service::Kept)),
+        }
+    }
+
+    /// Gives each session the time that it had left: a pause of the server is no silence of its
+    /// client, and no sign of life either (`paused-not-prolonged`).
+    fn restore_sessions(&mut self, now: Now, tree: &Tree, sessions: &[TrackedSession]) {
+        let has_local = self.options.local_sessions != LocalSessions::Off || self.is_read_only();
+        for session in sessions {
+            let is_global = tree.session_timeout_ms(session.id).is_some();
+            let tracker = match session.is_local {
+                true if has_local => &mut self.local,
+                false if is_global && self.zab.is_standalone() => &mut self.sessions,
+                true | false => continue,
+            };
+            tracker.open(now.mono_ms, session.id, session.timeout_ms, None);
+            tracker.renew(now.mono_ms, session.id, session.resumed_ms);
+            tracker.defer(session.id, now.mono_ms + session.left_ms);
+        }
+        self.postponed_until_ms = now.mono_ms;
+    }
+
+    /// Returns whether a connection's session is still there for it.
+    pub(crate) fn may_adopt(&self, now: Now, tree: &Tree, connection: &Connection) -> bool {
+        let session = connection.session;
+        let is_known = self.local.get(session).is_some()
+            || (tree.session_timeout_ms(session).is_some() && !self.is_read_only());
+        is_known && now.mono_ms < connection.deadline_ms
+    }
+
+    /// Lets a connection write for its session.
+    pub(crate) fn adopt(&mut self, state: &State, id: ConnId, connection: &Connection) {
+        let Connection { session, timeout_ms, .. } = *connection;
+        if connection.is_resumed {
+            self.note_resumed(id);
+        }
+        match state.serving {
+            _ if self.local.get(session).is_some() => {
+                self.local.attach(session, Some(Owner::Connection(id)));
+            }
+            Serving::Member(tenure) => {
+                self.clients.attach(session, id, connection.since, timeout_ms);
+                // The first report names all kept sessions, as after an election.
+                self.clients.touch(session, timeout_ms);
+                self.clients.strayed.extend(connection.has_strayed.then_some(session));
+                if tenure.base_ms == UNLIMITED {
+                    self.keep_until(session, connection.deadline_ms);
+                }
+            }
+            Serving::Alone | Serving::ReadOnly | Serving::Nobody => {
+                self.sessions.attach(session, Some(Owner::Connection(id)));
+            }
+        }
+    }
+}
+
+/// A client may have resumed its session with a longer timeout, but a new leader knows only the one
+/// in the log.
+fn shorter_timeout_ms(tree: &Tree, session: SessionId, own_ms: i32) -> i32 {
+    tree.session_timeout_ms(session).map_or(own_ms, |logged_ms| logged_ms.min(own_ms))
+}
+
+/// Returns when the connection of a global session has to be closed if no leader is found.
+fn deadline_ms(tenure: Tenure, stopped_ms: u64, timeout_ms: i32) -> u64 {
+    let timeout_ms = u64::from(timeout_ms.unsigned_abs());
+    match tenure.base_ms {
+        // Nothing keeps this leader from counting on, so the client needs the rest of its time to
+        // reach another member.
+        UNLIMITED => (stopped_ms + timeout_ms / 3).min(tenure.confirmed_ms + timeout_ms * 2 / 3),
+        base_ms => base_ms + lease::close_ms(timeout_ms),
+    }
+}
+
+fn tracked(
+    now: Now,
+    tracker: &SessionTracker,
+    is_local: bool,
+) -> impl Iterator<Item = TrackedSession> {
+    tracker.all().map(move |(id, session, deadline_ms)| TrackedSession {
+        id,
+        is_local,
+        timeout_ms: session.timeout_ms,
+        resumed_ms: session.resumed_ms,
+        left_ms: deadline_ms.saturating_sub(now.mono_ms),
+    })
+}

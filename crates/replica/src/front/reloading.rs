@@ -1,0 +1,238 @@
+//! A front's part of a reload ([`crate::reload`]): it comes to rest, describes its connections, and
+//! takes those of an earlier process.
+
+use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, Stage};
+use crate::core::{Core, Input};
+use crate::frame;
+use crate::inbox::Service;
+use crate::reload::{self, Busy, ParkedRead, Serving, State, Tolerance};
+use crate::request::{ConnId, Now, Parked};
+use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
+use oxkeeper_tree::Tree;
+use std::sync::Arc;
+
+/// The old process.
+impl Front {
+    /// Returns the session that bears the shortest pause; `None` if no connection has one.
+    pub fn tolerance(&self, core: &Core, tree: &Tree) -> Option<Tolerance> {
+        let open = self.connections.iter().filter(|connection| connection.stage == Stage::Open);
+        open.map(|open| core.tolerance(tree, open.session, open.timeout_ms)).min()
+    }
+
+    /// Makes the front begin no request that it has put off: delayed ones, and connect requests
+    /// that wait for a leader. The caller stops reading. With `false` they go on.
+    pub fn quiesce(&mut self, is_on: bool, outlets: &mut impl Outlets) {
+        self.is_quiescing = is_on;
+        if is_on {
+            return;
+        }
+        // This makes a drain due, which looks at the waiting clients.
+        self.throttled_until_ms = Some(0);
+        for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delays(*slot)) {
+            outlets.out(slot);
+        }
+    }
+
+    /// Returns whether a connection is in the middle of its SASL exchange. That cannot be carried,
+    /// so the caller goes on reading it.
+    pub fn is_logging_in(&self, slot: u32) -> bool {
+        self.exchanges.is_unfinished(slot)
+    }
+
+    /// Returns whether no request is in flight and every connection can be carried.
+    pub fn is_quiet(&self) -> bool {
+        self.connections.iter().zip(0..).all(|(connection, slot)| {
+            connection.stage == Stage::Free
+                || connection.is_hidden
+                || (!connection.is_in_flight() && self.can_be_carried(slot))
+        })
+    }
+
+    fn can_be_carried(&self, slot: u32) -> bool {
+        let connection = &self.connections[slot as usize];
+        matches!(connection.stage, Stage::Connect | Stage::Waiting | Stage::Open)
+            && !connection.is_hidden
+            && !self.is_logging_in(slot)
+    }
+
+    /// Checks that each client has got all its replies and events up to the state's last
+    /// transaction (`stopped-quiet`).
+    pub(crate) fn check_stopped(&self, now: Now, state: &State) -> Result<(), Busy> {
+        if self.connections.iter().any(Connection::is_in_flight) && !mutant!(ReloadedInFlight) {
+            return Err(Busy::Requests);
+        }
+        // A sign of life or the end of a connection may be lost, as with a crash.
+        let is_harmless =
+            |input: &Input| matches!(input, Input::Touch { .. } | Input::Detach { .. });
+        let has_session = |connection: &Connection| connection.stage == Stage::Open;
+        let is_done = self.shared.lock_inbox().is_empty()
+            && self.submissions.iter().all(is_harmless)
+            && !self.is_lease_due(|| now.mono_ms)
+            && !(state.serving == Serving::Nobody && self.connections.iter().any(has_session));
+        if is_done { Ok(()) } else { Err(Busy::Work) }
+    }
+
+    /// Returns the connections that can be carried, without what the core knows of them.
+    pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, reload::Connection)> {
+        let slots = (0..self.slot_count()).filter(|slot| self.can_be_carried(*slot));
+        slots.map(|slot| (self.id(slot), self.describe(slot)))
+    }
+
+    fn describe(&self, slot: u32) -> reload::Connection {
+        let connection = &self.connections[slot as usize];
+        let mut stats = connection.stats.clone();
+        let unread = connection.put_off(&mut stats);
+        let watches = self.shared.watches();
+        let parked = connection.unanswered.parked.iter().map(|read| ParkedRead {
+            xid: read.xid,
+            op: read.op.into(),
+            body: read.body.clone(),
+            received_ms: read.received_ms,
+        });
+        reload::Connection {
+            peer: connection.peer,
+            session: connection.session,
+            timeout_ms: if connection.stage == Stage::Open { connection.timeout_ms } else { 0 },
+            deadline_ms: u64::MAX,
+            since: Zxid::ZERO,
+            established_ms: connection.established_ms,
+            is_by_secure_port: connection.is_by_secure_port,
+            knows_read_only: connection.knows_read_only,
+            has_left: connection.has_left,
+            is_login_over: self.exchanges.is_over(slot),
+            is_resumed: false,
+            has_strayed: false,
+            offered: 0,
+            identities: connection.identities.to_vec(),
+            watches: watches.all_of(slot).map(|(path, kinds)| (path.into(), kinds)).collect(),
+            statistics: to_numbers(&stats),
+            parked: parked.collect(),
+            unread,
+            unsent: Vec::new(),
+            extra: Vec::new(),
+        }
+    }
+}
+
+impl Connection {
+    /// Returns whether the core, or an operator's thread, owes this connection an answer.
+    fn is_in_flight(&self) -> bool {
+        let is_owed = self.stage == Stage::Opening || self.unanswered.writes > 0;
+        is_owed && self.stage != Stage::Free && !self.is_ended
+    }
+
+    /// Returns the frames that were received and not looked at yet, in their order. They will
+    /// be received again, so they are taken out of `stats`.
+    fn put_off(&self, stats: &mut ConnectionStats) -> Vec<u8> {
+        let mut frames = Vec::new();
+        let delayed = self.delays.iter().flat_map(|delays| &delays.frames).map(|(frame, _)| frame);
+        for bytes in self.request.iter().chain(delayed) {
+            frame::frame(&mut frames, |out| out.extend_from_slice(bytes));
+            // An operator may have reset the statistics since.
+            stats.received = stats.received.saturating_sub(1);
+            stats.received_bytes =
+                stats.received_bytes.saturating_sub((LENGTH_BYTES + bytes.len()) as u64);
+        }
+        frames
+    }
+}
+
+/// The new process.
+impl Front {
+    /// Prepares a new front for adopted connections, which are served this way if at all.
+    pub(crate) fn take_over(
+        &mut self,
+        now: Now,
+        service: Option<Service>,
+        bars: &[(SessionId, u64)],
+    ) {
+        // The lease counts only with a service, and has to from the first unsent byte on.
+        self.service = service.unwrap_or(self.service);
+        for (session, until_ms) in bars {
+            self.bar(now, *session, until_ms.saturating_sub(now.mono_ms));
+        }
+    }
+
+    /// Adds a connection of an earlier process; `None` if this front cannot go on with it.
+    pub(crate) fn adopt(&mut self, now: Now, carried: &reload::Connection) -> Option<ConnId> {
+        let identities = Arc::new(carried.identities.clone());
+        let park = |read: &ParkedRead| {
+            let Some(OpKind::Read(op)) = read.op.kind() else { return None };
+            let (body, identities) = (read.body.clone(), identities.clone());
+            Some(Parked { xid: read.xid, op, body, identities, received_ms: read.received_ms })
+        };
+        let parked = carried.parked.iter().map(park).collect::<Option<_>>()?;
+        let slot = self.accept(now, carried.peer);
+        let connection = &mut self.connections[slot as usize];
+        if carried.session != SessionId::NONE {
+            connection.stage = Stage::Open;
+        }
+        connection.session = carried.session;
+        connection.timeout_ms = carried.timeout_ms;
+        connection.established_ms = carried.established_ms;
+        connection.is_by_secure_port = carried.is_by_secure_port;
+        connection.knows_read_only = carried.knows_read_only;
+        connection.has_left = carried.has_left;
+        connection.identities = identities;
+        connection.stats = from_numbers(&carried.statistics);
+        connection.unanswered.parked = parked;
+        if !carried.parked.is_empty() {
+            // The first drain, which the timer asks for, answers them and resumes the connection.
+            connection.unanswered.must_drain = true;
+            self.pause(slot);
+            self.runnable.push(slot);
+            self.set_timer(slot, now.mono_ms);
+        }
+        if carried.is_login_over {
+            self.exchanges.set_over(slot);
+        }
+        let mut watches = self.shared.change_watches();
+        for (path, kinds) in carried.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
+            watches.restore(path, slot, *kinds);
+        }
+        Some(self.id(slot))
+    }
+}
+
+/// Stands for no operation in the statistics.
+const NO_OP: u64 = u64::MAX;
+
+/// The order is part of the format. New numbers go to the end, where older releases ignore them.
+fn to_numbers(stats: &ConnectionStats) -> Vec<u64> {
+    vec![
+        stats.received,
+        stats.sent,
+        stats.last_op.map_or(NO_OP, |op| op.0.cast_unsigned().into()),
+        stats.last_cxid.cast_unsigned(),
+        stats.last_zxid.cast_unsigned(),
+        stats.last_response_ms,
+        stats.last_latency_ms,
+        stats.latency.count,
+        stats.latency.total_ms,
+        stats.latency.min_ms,
+        stats.latency.max_ms,
+        stats.processor_ns,
+        stats.received_bytes,
+        stats.sent_bytes,
+        stats.delayed_ms,
+    ]
+}
+
+fn from_numbers(numbers: &[u64]) -> ConnectionStats {
+    let mut numbers = numbers.iter().copied();
+    let mut next = || numbers.next().unwrap_or(0);
+    ConnectionStats {
+        received: next(),
+        sent: next(),
+        last_op: u32::try_from(next()).ok().map(|op| OpCode(op.cast_signed())),
+        last_cxid: next().cast_signed(),
+        last_zxid: next().cast_signed(),
+        last_response_ms: next(),
+        last_latency_ms: next(),
+        latency: Latency { count: next(), total_ms: next(), min_ms: next(), max_ms: next() },
+        processor_ns: next(),
+        received_bytes: next(),
+        sent_bytes: next(),
+        delayed_ms: next(),
+    }
+}

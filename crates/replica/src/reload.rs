@@ -1,0 +1,127 @@
+//! Carries sessions and connections from a server's process to the one that replaces it.
+//!
+//! 1. The old process calls [`Front::quiesce`], stops reading, and waits for [`Front::is_quiet`].
+//! 2. [`export`] describes what is left as a [`State`], which [`State::encode`] turns into bytes.
+//! 3. The new process recovers its tree up to [`State::applied`] and calls [`adopt`]. From there on
+//!    it is a member that keeps its clients over an election.
+//!
+//! Sockets and files are the caller's. `docs/internals/reload.md` has the invariants.
+
+mod format;
+mod state;
+
+pub use format::{FormatError, VERSION, understands};
+pub use state::{Connection, ParkedRead, Serving, State, TrackedSession};
+
+use crate::core::Core;
+use crate::front::Front;
+use crate::request::{ConnId, Now};
+use oxkeeper_proto::SessionId;
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::Tail;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Why a server cannot be exported at this moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Busy {
+    /// Requests are in flight.
+    Requests,
+    /// Commits, outputs or items of an inbox have not been handled.
+    Work,
+    /// Clients wait for a leader, or the leader is handing over.
+    Election,
+    /// The member's lease is not fresh.
+    OutOfTouch,
+    /// A change of the ensemble is logged and not committed.
+    Reconfiguration,
+}
+
+impl fmt::Display for Busy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Requests => "requests of clients are still waiting for their answers",
+            Self::Work => "the server has not finished the work for committed transactions",
+            Self::Election => "the ensemble is changing its leader",
+            Self::OutOfTouch => "no leader has confirmed this member lately",
+            Self::Reconfiguration => "a reconfiguration of the ensemble is in progress",
+        })
+    }
+}
+
+impl std::error::Error for Busy {}
+
+/// The longest pause that a session bears. Of several, the least one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tolerance {
+    /// From the moment at which its connection is no longer read until the new process serves with
+    /// a leader, milliseconds.
+    pub pause_ms: u64,
+    /// The session.
+    pub session: SessionId,
+    /// Its timeout, milliseconds.
+    pub timeout_ms: i32,
+}
+
+/// Describes a quiet server, and changes nothing in it (`old-goes-on`).
+///
+/// The caller has applied all commits and drained each front at `now`. `attach` gets each
+/// connection that can be carried, adds what only the caller knows, and returns whether to carry
+/// it. All other connections have to be closed.
+///
+/// # Errors
+/// What the server still has to finish.
+pub fn export(
+    now: Now,
+    tree: &Tree,
+    core: &Core,
+    fronts: &[&Front],
+    mut attach: impl FnMut(ConnId, &mut Connection) -> bool,
+) -> Result<State, Busy> {
+    let mut state = core.export(now, tree)?;
+    fronts.iter().try_for_each(|front| front.check_stopped(now, &state))?;
+    for front in fronts {
+        for (id, mut connection) in front.export() {
+            let is_home = connection.session == SessionId::NONE
+                || core.describe(tree, &state, id, &mut connection);
+            if is_home && attach(id, &mut connection) {
+                state.connections.push(connection);
+            }
+        }
+    }
+    let bars: BTreeMap<_, _> = fronts.iter().flat_map(|front| front.bars()).collect();
+    state.bars = bars.into_iter().collect();
+    Ok(state)
+}
+
+/// Installs a state in a new core and its new fronts, before the first output of the core is
+/// carried out. `tail` is what the recovery has left unapplied behind [`State::applied`], or `None`
+/// if the files do not hold that transaction.
+///
+/// Returns the new id of each connection of the state, or `None` for one that has to be closed.
+///
+/// # Panics
+/// There are connections and no front.
+pub fn adopt(
+    now: Now,
+    tree: &Tree,
+    core: &mut Core,
+    fronts: &mut [&mut Front],
+    state: &State,
+    tail: Option<Tail>,
+) -> Vec<Option<ConnId>> {
+    let service = core.take_over(now, tree, state, tail);
+    fronts.iter_mut().for_each(|front| front.take_over(now, service, &state.bars));
+    let place = |(index, connection): (usize, &Connection)| {
+        let has_session = connection.session != SessionId::NONE;
+        if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
+            return None;
+        }
+        let id = fronts[index % fronts.len()].adopt(now, connection)?;
+        if has_session {
+            core.adopt(state, id, connection);
+        }
+        Some(id)
+    };
+    state.connections.iter().enumerate().map(place).collect()
+}

@@ -1,0 +1,368 @@
+//! The bytes of a [`State`]. `docs/internals/reload.md` lists the fields.
+//!
+//! The writer and the reader are different releases, so the bytes of a version never change. The
+//! decoder takes only what the encoder can write, and only values with which the core can compute.
+
+use super::{Connection, ParkedRead, Serving, State, TrackedSession};
+use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
+use oxkeeper_tree::watches::Kinds;
+use oxkeeper_zab::Tenure;
+use std::fmt;
+
+/// The version that this release writes.
+pub const VERSION: u32 = 1;
+const MAGIC: &[u8; 8] = b"OXRELOAD";
+/// No clock gets so far, and sums of such times do not overflow.
+const LATEST_MS: u64 = 1 << 60;
+
+/// Returns whether this release reads a version.
+pub fn understands(version: u32) -> bool {
+    version == VERSION
+}
+
+/// Why bytes are not a [`State`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FormatError {
+    /// They do not begin like one.
+    Foreign,
+    /// They have a version that this release does not read.
+    Version(u32),
+    /// They end too early.
+    Truncated,
+    /// This part has an impossible value.
+    Invalid(&'static str),
+}
+
+impl fmt::Display for FormatError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Foreign => f.write_str("the bytes are not the state of a reload"),
+            Self::Version(version) => write!(
+                f,
+                "the state has version {version} and this program reads version {VERSION}: \
+                 restart the server instead of reloading it"
+            ),
+            Self::Truncated => f.write_str("the state ends too early"),
+            Self::Invalid(part) => write!(f, "the state has an invalid {part}"),
+        }
+    }
+}
+
+impl std::error::Error for FormatError {}
+
+impl State {
+    /// Returns the bytes of [`VERSION`]. They contain identities and unread credentials, so they
+    /// must not be written to a disk.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Encoder(MAGIC.to_vec());
+        out.u32(VERSION);
+        out.state(self);
+        out.0
+    }
+
+    /// Reads what [`State::encode`] has written.
+    ///
+    /// # Errors
+    /// The bytes are something else, or of another version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::Foreign)?);
+        let version = input.u32()?;
+        if !understands(version) {
+            return Err(FormatError::Version(version));
+        }
+        let state = input.state()?;
+        if input.0.is_empty() { Ok(state) } else { Err(FormatError::Invalid("end")) }
+    }
+}
+
+struct Encoder(Vec<u8>);
+
+impl Encoder {
+    fn state(&mut self, state: &State) {
+        self.u64(state.stopped_ms);
+        self.i64(state.server);
+        match state.serving {
+            Serving::Nobody => self.u8(0),
+            Serving::Alone => self.u8(1),
+            Serving::ReadOnly => self.u8(2),
+            Serving::Member(tenure) => {
+                self.u8(3);
+                self.i64(tenure.epoch);
+                self.u64(tenure.confirmed_ms);
+                self.u64(tenure.base_ms);
+                self.flags([tenure.is_leased]);
+            }
+        }
+        self.i64(state.last.zxid.0);
+        self.u64(state.last.mark.0);
+        self.i64(state.next_session.0);
+        self.u32(state.cxid_counter);
+        self.list(&state.sessions, |out, session| {
+            out.i64(session.id.0);
+            out.flags([session.is_local]);
+            out.i32(session.timeout_ms);
+            out.i32(session.resumed_ms);
+            out.u64(session.left_ms);
+        });
+        self.list(&state.heard, |out, (session, timeout_ms)| {
+            out.i64(session.0);
+            out.i32(*timeout_ms);
+        });
+        self.list(&state.bars, |out, (session, until_ms)| {
+            out.i64(session.0);
+            out.u64(*until_ms);
+        });
+        self.list(&state.connections, Self::connection);
+        self.bytes(&state.extra);
+    }
+
+    fn connection(&mut self, connection: &Connection) {
+        self.address(connection.peer);
+        self.i64(connection.session.0);
+        self.i32(connection.timeout_ms);
+        self.u64(connection.deadline_ms);
+        self.i64(connection.since.0);
+        self.i64(connection.established_ms);
+        self.flags([
+            connection.is_by_secure_port,
+            connection.knows_read_only,
+            connection.has_left,
+            connection.is_login_over,
+            connection.is_resumed,
+            connection.has_strayed,
+        ]);
+        self.u32(connection.offered);
+        self.list(&connection.identities, |out, identity| {
+            out.bytes(identity.scheme.as_bytes());
+            out.bytes(identity.id.as_bytes());
+        });
+        self.list(&connection.watches, |out, (path, kinds)| {
+            out.bytes(path.as_bytes());
+            out.u8(kinds.bits());
+        });
+        self.list(&connection.statistics, |out, number| out.u64(*number));
+        self.list(&connection.parked, |out, read| {
+            out.i32(read.xid);
+            out.i32(read.op.0);
+            out.bytes(&read.body);
+            out.u64(read.received_ms);
+        });
+        self.bytes(&connection.unread);
+        self.bytes(&connection.unsent);
+        self.bytes(&connection.extra);
+    }
+
+    fn address(&mut self, address: SocketAddr) {
+        match address {
+            SocketAddr::V4(address) => {
+                self.u8(4);
+                self.0.extend(address.ip().octets());
+            }
+            SocketAddr::V6(address) => {
+                self.u8(6);
+                self.0.extend(address.ip().octets());
+                self.u32(address.flowinfo());
+                self.u32(address.scope_id());
+            }
+        }
+        self.0.extend(address.port().to_be_bytes());
+    }
+
+    fn list<T>(&mut self, items: &[T], mut item: impl FnMut(&mut Self, &T)) {
+        self.u64(items.len() as u64);
+        items.iter().for_each(|each| item(self, each));
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.u64(bytes.len() as u64);
+        self.0.extend_from_slice(bytes);
+    }
+
+    /// Writes one byte, whose lowest bit is the first flag.
+    fn flags<const N: usize>(&mut self, flags: [bool; N]) {
+        self.u8(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
+    }
+
+    fn u8(&mut self, value: u8) {
+        self.0.push(value);
+    }
+
+    fn u32(&mut self, value: u32) {
+        self.0.extend(value.to_be_bytes());
+    }
+
+    fn i32(&mut self, value: i32) {
+        self.0.extend(value.to_be_bytes());
+    }
+
+    fn u64(&mut self, value: u64) {
+        self.0.extend(value.to_be_bytes());
+    }
+
+    fn i64(&mut self, value: i64) {
+        self.0.extend(value.to_be_bytes());
+    }
+}
+
+/// The bytes that are left.
+struct Decoder<'a>(&'a [u8]);
+
+type Decoded<T> = Result<T, FormatError>;
+
+impl<'a> Decoder<'a> {
+    fn state(&mut self) -> Decoded<State> {
+        Ok(State {
+            stopped_ms: self.time()?,
+            server: self.i64()?,
+            serving: self.serving()?,
+            last: Milestone { zxid: Zxid(self.i64()?), mark: Mark(self.u64()?) },
+            next_session: self.session()?,
+            cxid_counter: self.u32()?,
+            sessions: self.list(|input| {
+                Ok(TrackedSession {
+                    id: input.session()?,
+                    is_local: input.flags::<1>()?[0],
+                    timeout_ms: input.i32()?,
+                    resumed_ms: input.i32()?,
+                    left_ms: input.time()?,
+                })
+            })?,
+            heard: self.list(|input| Ok((input.session()?, input.i32()?)))?,
+            bars: self.list(|input| Ok((input.session()?, input.time()?)))?,
+            connections: self.list(Self::connection)?,
+            extra: self.bytes()?.to_vec(),
+        })
+    }
+
+    fn serving(&mut self) -> Decoded<Serving> {
+        Ok(match self.u8()? {
+            0 => Serving::Nobody,
+            1 => Serving::Alone,
+            2 => Serving::ReadOnly,
+            3 => Serving::Member(Tenure {
+                epoch: self.i64()?,
+                confirmed_ms: self.time()?,
+                base_ms: self.time_or_never()?,
+                is_leased: self.flags::<1>()?[0],
+            }),
+            _ => return Err(FormatError::Invalid("role")),
+        })
+    }
+
+    fn connection(&mut self) -> Decoded<Connection> {
+        let (peer, session, timeout_ms) = (self.address()?, self.session()?, self.i32()?);
+        let (deadline_ms, since, established_ms) =
+            (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
+        let [is_by_secure_port, knows_read_only, has_left, is_login_over, is_resumed, has_strayed] =
+            self.flags()?;
+        Ok(Connection {
+            peer,
+            session,
+            timeout_ms,
+            deadline_ms,
+            since,
+            established_ms,
+            is_by_secure_port,
+            knows_read_only,
+            has_left,
+            is_login_over,
+            is_resumed,
+            has_strayed,
+            offered: self.u32()?,
+            identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
+            watches: self.list(|input| {
+                let (path, kinds) = (input.text()?, Kinds::from_bits(input.u8()?));
+                Ok((path.into(), kinds.ok_or(FormatError::Invalid("kind of watch"))?))
+            })?,
+            statistics: self.list(Self::u64)?,
+            parked: self.list(|input| {
+                Ok(ParkedRead {
+                    xid: input.i32()?,
+                    op: OpCode(input.i32()?),
+                    body: input.bytes()?.to_vec(),
+                    received_ms: input.time()?,
+                })
+            })?,
+            unread: self.bytes()?.to_vec(),
+            unsent: self.bytes()?.to_vec(),
+            extra: self.bytes()?.to_vec(),
+        })
+    }
+
+    fn address(&mut self) -> Decoded<SocketAddr> {
+        let mut address = match self.u8()? {
+            4 => SocketAddr::from((Ipv4Addr::from(self.array::<4>()?), 0)),
+            6 => SocketAddrV6::new(self.array::<16>()?.into(), 0, self.u32()?, self.u32()?).into(),
+            _ => return Err(FormatError::Invalid("address")),
+        };
+        address.set_port(u16::from_be_bytes(self.array()?));
+        Ok(address)
+    }
+
+    /// Reserves nothing for the count, so that memory grows only with the bytes that are there.
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Decoded<T>) -> Decoded<Vec<T>> {
+        let mut items = Vec::new();
+        for _ in 0..self.u64()? {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    fn bytes(&mut self) -> Decoded<&'a [u8]> {
+        let length = usize::try_from(self.u64()?).unwrap_or(usize::MAX);
+        self.0.split_off(..length).ok_or(FormatError::Truncated)
+    }
+
+    fn text(&mut self) -> Decoded<&'a str> {
+        str::from_utf8(self.bytes()?).map_err(|_| FormatError::Invalid("text"))
+    }
+
+    fn flags<const N: usize>(&mut self) -> Decoded<[bool; N]> {
+        let bits = self.u8()?;
+        if bits >> N != 0 {
+            return Err(FormatError::Invalid("flag"));
+        }
+        Ok(std::array::from_fn(|bit| bits >> bit & 1 == 1))
+    }
+
+    fn time(&mut self) -> Decoded<u64> {
+        Some(self.u64()?).filter(|ms| *ms <= LATEST_MS).ok_or(FormatError::Invalid("time"))
+    }
+
+    fn time_or_never(&mut self) -> Decoded<u64> {
+        let is_valid = |ms: &u64| *ms <= LATEST_MS || *ms == u64::MAX;
+        Some(self.u64()?).filter(is_valid).ok_or(FormatError::Invalid("time"))
+    }
+
+    fn session(&mut self) -> Decoded<SessionId> {
+        self.i64().map(SessionId)
+    }
+
+    fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
+        let (array, rest) = self.0.split_first_chunk().ok_or(FormatError::Truncated)?;
+        self.0 = rest;
+        Ok(*array)
+    }
+
+    fn u8(&mut self) -> Decoded<u8> {
+        self.array().map(u8::from_be_bytes)
+    }
+
+    fn u32(&mut self) -> Decoded<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    fn i32(&mut self) -> Decoded<i32> {
+        self.array().map(i32::from_be_bytes)
+    }
+
+    fn u64(&mut self) -> Decoded<u64> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    fn i64(&mut self) -> Decoded<i64> {
+        self.array().map(i64::from_be_bytes)
+    }
+}

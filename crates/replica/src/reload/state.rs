@@ -1,0 +1,157 @@
+//! What one process leaves to the next. Times are milliseconds of the monotonic clock, which both
+//! share, unless a field says otherwise.
+
+use core::net::SocketAddr;
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
+use oxkeeper_tree::watches::Kinds;
+use oxkeeper_zab::Tenure;
+use std::fmt;
+
+/// The sessions and connections of a server that has stopped for a reload.
+#[derive(Clone, PartialEq, Eq)]
+pub struct State {
+    /// When it has stopped.
+    pub stopped_ms: u64,
+    /// The number of the server.
+    pub server: i64,
+    /// How it has served.
+    pub serving: Serving,
+    /// The last transaction of its tree.
+    pub last: Milestone,
+    /// The id for its next session.
+    pub next_session: SessionId,
+    /// The counter in the cxids that it chooses itself.
+    pub cxid_counter: u32,
+    /// The sessions that expire on this server: local ones, and all of a standalone server.
+    pub sessions: Vec<TrackedSession>,
+    /// Sessions that it has heard from and not reported to the leader, with their timeouts.
+    pub heard: Vec<(SessionId, i32)>,
+    /// Sessions that an operator is ending, each with the time until which it may not be resumed.
+    pub bars: Vec<(SessionId, u64)>,
+    /// The connections.
+    pub connections: Vec<Connection>,
+    /// Whatever the caller adds about the server as a whole.
+    pub extra: Vec<u8>,
+}
+
+impl State {
+    /// Returns the transaction at which the new process has to stop its recovery; `None` if no
+    /// client depends on that.
+    pub fn applied(&self) -> Option<Milestone> {
+        (self.serving != Serving::Nobody).then_some(self.last)
+    }
+}
+
+/// How a server has served its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Serving {
+    /// As a member without a leader and without sessions.
+    Nobody,
+    /// As a standalone server.
+    Alone,
+    /// As a member without a leader that answers reads.
+    ReadOnly,
+    /// As a leader, follower or observer.
+    Member(Tenure),
+}
+
+/// A session with its deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrackedSession {
+    /// Its id.
+    pub id: SessionId,
+    /// Whether it is a local session.
+    pub is_local: bool,
+    /// Timeout at its creation.
+    pub timeout_ms: i32,
+    /// Timeout of its last connection.
+    pub resumed_ms: i32,
+    /// The time that it had left when the server stopped.
+    pub left_ms: u64,
+}
+
+/// A read that has waited for memory, or for its client to take earlier replies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ParkedRead {
+    /// xid of the request.
+    pub xid: i32,
+    /// Its operation, as the front has translated it.
+    pub op: OpCode,
+    /// Bytes behind the request header.
+    pub body: Vec<u8>,
+    /// When it has arrived.
+    pub received_ms: u64,
+}
+
+/// A connection without a request in flight.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Connection {
+    /// Address of the client.
+    pub peer: SocketAddr,
+    /// Its session; [`SessionId::NONE`] if it has none yet.
+    pub session: SessionId,
+    /// Negotiated timeout; 0 without a session.
+    pub timeout_ms: i32,
+    /// When it has to be closed unless the server has found a leader, even while the new process
+    /// is still loading (`told-before-expiry`); `u64::MAX` for never.
+    pub deadline_ms: u64,
+    /// The end of the log when it got its session.
+    pub since: Zxid,
+    /// When it was accepted, milliseconds since 1970.
+    pub established_ms: i64,
+    /// Whether it has come by the port for TLS.
+    pub is_by_secure_port: bool,
+    /// Whether the client's protocol has the flag for read-only servers.
+    pub knows_read_only: bool,
+    /// Whether the client has closed its side.
+    pub has_left: bool,
+    /// Whether it has had its one SASL exchange, successful or not.
+    pub is_login_over: bool,
+    /// Whether it has resumed its session, so that its xids are not used as cxids.
+    pub is_resumed: bool,
+    /// Whether its session has written through another server since it last wrote here.
+    pub has_strayed: bool,
+    /// The extensions of the protocol that it was offered, one bit each.
+    pub offered: u32,
+    /// What the client has proven, in the order that `whoAmI` shows.
+    pub identities: Vec<Identity>,
+    /// Its watches by path.
+    pub watches: Vec<(Box<str>, Kinds)>,
+    /// Its statistics, in an order that only the front knows.
+    pub statistics: Vec<u64>,
+    /// Reads that are answered before anything else is read.
+    pub parked: Vec<ParkedRead>,
+    /// Bytes that come before those in the socket: whole frames that the front has received and
+    /// not handled, and behind them what the caller has buffered.
+    pub unread: Vec<u8>,
+    /// Bytes that the socket has not taken. The caller fills them in.
+    pub unsent: Vec<u8>,
+    /// Whatever the caller adds, such as the descriptor.
+    pub extra: Vec<u8>,
+}
+
+/// Leaves out the caller's bytes, which may hold secrets.
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("State")
+            .field("stopped_ms", &self.stopped_ms)
+            .field("serving", &self.serving)
+            .field("last", &self.last)
+            .field("sessions", &self.sessions)
+            .field("connections", &self.connections)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Leaves out identities and bytes, which may hold secrets.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection")
+            .field("peer", &self.peer)
+            .field("session", &self.session)
+            .field("timeout_ms", &self.timeout_ms)
+            .field("deadline_ms", &self.deadline_ms)
+            .finish_non_exhaustive()
+    }
+}

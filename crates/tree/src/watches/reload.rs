@@ -1,0 +1,52 @@
+//! All watches of one watcher, for the process that replaces this one.
+
+use super::{Mode, Table, Watches};
+
+/// Each kind of watch, by its bit in [`Kinds`]. The order is part of the format of a reload.
+const KINDS: [(Table, Mode); 5] = [
+    (Table::Data, Mode::Standard),
+    (Table::Child, Mode::Standard),
+    (Table::Data, Mode::Persistent),
+    (Table::Child, Mode::Persistent),
+    (Table::Data, Mode::PersistentRecursive),
+];
+
+/// The kinds of watches that a watcher has on one path; at least one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Kinds(u8);
+
+impl Kinds {
+    /// Returns the set with these bits; `None` if it is empty or has an unknown one.
+    pub fn from_bits(bits: u8) -> Option<Self> {
+        (1..1 << KINDS.len()).contains(&bits).then_some(Self(bits))
+    }
+
+    /// Returns one bit for each kind, from the lowest: data, children, persistent for data,
+    /// persistent for children, recursive.
+    pub fn bits(self) -> u8 {
+        self.0
+    }
+}
+
+impl Watches {
+    /// Returns all watches of a watcher. Unlike the reports, this takes no slices: nobody is served
+    /// during a reload.
+    pub fn all_of(&self, watcher: u32) -> impl Iterator<Item = (&str, Kinds)> {
+        let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
+        ids.filter_map(move |id| {
+            let watched = self.paths.get(id);
+            let has = KINDS.map(|(table, mode)| watched.contains(table, mode, watcher));
+            let bits = has.into_iter().rfold(0, |bits, has| bits << 1 | u8::from(has));
+            Some((&*watched.path, Kinds::from_bits(bits)?))
+        })
+    }
+
+    /// Adds the watches of one entry of [`Self::all_of`].
+    pub fn restore(&mut self, path: &str, watcher: u32, kinds: Kinds) {
+        for (bit, (table, mode)) in KINDS.into_iter().enumerate() {
+            if kinds.0 & 1 << bit != 0 {
+                self.add(path, watcher, mode, table);
+            }
+        }
+    }
+}
