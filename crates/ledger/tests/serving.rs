@@ -3,12 +3,12 @@
 //! tests take turns.
 
 use oxkeeper_ledger::{
-    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SnapshotReceiver, Stepped, SyncError,
-    synchronise_within, write_whole,
+    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SnapshotReceiver, Stepped, Stop,
+    SyncError, open, replay_to, synchronise_within, write_whole,
 };
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
-use oxkeeper_proto::{Mark, OpCode, Zxid};
+use oxkeeper_proto::{Mark, Milestone, OpCode, Zxid};
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
@@ -151,6 +151,48 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
         (Served { plan: SyncPlan::Diff { after: at(count - 10) }, last: leader.last }, 0)
     );
     assert!((200_000..220_000).contains(&sent), "{sent} bytes for ten transactions");
+}
+
+#[test]
+fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
+    let _turn = TURN.lock();
+    let leader = Leader::new(900, 20_000);
+    let diff = SyncPlan::Diff { after: at(3) };
+    for (log_share, expected) in [(None, diff), (Some(0.33), diff), (Some(-1.0), SyncPlan::Snap)] {
+        let job = SyncJob { wants_diff: true, ..job(at(3), leader.last) };
+        let means = Means { log_share, ..Means::default() };
+        let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
+        assert_eq!(served.unwrap().plan, expected, "snapshotSizeFactor {log_share:?}");
+    }
+}
+
+#[test]
+fn a_recovery_stops_only_at_a_transaction_that_the_files_hold() {
+    let _turn = TURN.lock();
+    let Leader { disk, store, .. } = Leader::behind(3, 6, 0);
+    drop(store);
+    let disk: DiskRef = Arc::new(disk);
+    let of = |counter| Milestone::of(at(counter), &txn(at(counter), 0));
+    // The stop, whether a tail may follow, where the tree ends, and the length of the tail.
+    for (stop, may_have_tail, end, tail) in [
+        (of(4), true, 4, Some(2)),
+        (of(3), true, 3, Some(3)),
+        (of(6), true, 6, Some(0)),
+        (of(6), false, 6, Some(0)),
+        (of(4), false, 6, None),
+        (of(2), true, 6, None),
+        (of(7), true, 6, None),
+        (Milestone { mark: of(5).mark, ..of(4) }, true, 6, None),
+    ] {
+        let (directories, options) = (Directories::one("/data"), OpenOptions::default());
+        let opened = open(&disk, &directories, &options, TreeOptions::default()).expect("opens");
+        let mut tree = opened.snapshot.expect("was taken").state;
+        tree.set_last_zxid(at(3));
+        let stop = Some(Stop { at: stop, may_have_tail });
+        let reached = replay_to(&mut tree, &opened.store, &opened.log, stop, |_, _| {}, |_| {});
+        let found = reached.unwrap().tail.map(|tail| tail.len());
+        assert_eq!((tree.last_zxid(), found), (at(end), tail), "{stop:?}");
+    }
 }
 
 #[test]

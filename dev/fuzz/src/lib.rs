@@ -3,10 +3,12 @@
 
 #![forbid(unsafe_code)]
 
+mod reload_state;
 mod replies;
 mod security;
 mod session_notes;
 
+pub use reload_state::reload_state;
 pub use security::{
     certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules, tls,
 };
