@@ -12,17 +12,19 @@ mod inflict;
 mod lives;
 mod physics;
 mod quiet_time;
+mod reloads;
 mod report;
 mod sessions;
 mod setup;
 mod wires;
 
-pub use self::report::ClusterReport;
+pub use self::report::{ClusterReport, ReloadCounts};
 
 use self::clients::Socket;
 use self::errands::Errand;
 use self::forgetting::Forgetting;
 use self::physics::{InTransit, Physics};
+use self::reloads::Reload;
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::clock::Clock;
@@ -78,6 +80,8 @@ pub struct Scenario {
     /// Whether a leader is killed in half of the cases in which a member has just installed its
     /// snapshot. The next leader may have the log that this one lacked.
     pub kills_snapshot_senders: bool,
+    /// Whether members are reloaded.
+    pub reloads: bool,
 }
 
 impl Scenario {
@@ -92,6 +96,7 @@ impl Scenario {
             clients: CLIENTS,
             is_first: false,
             kills_snapshot_senders,
+            reloads: reloads::has_reloads(seed),
         }
     }
 }
@@ -99,6 +104,7 @@ impl Scenario {
 struct Host {
     disk: SimDisk,
     member: Option<Member>,
+    reload: Option<Reload>,
     /// The ports on which it accepts learners.
     listens: Vec<LearnerPort>,
     /// The end and the beginning of a pause.
@@ -161,6 +167,7 @@ impl Host {
         Self {
             disk: SimDisk::new(),
             member: None,
+            reload: None,
             listens: Vec::new(),
             paused_until_ms: 0,
             paused_since_ms: None,
@@ -223,6 +230,8 @@ pub struct Cluster {
     random: Random,
     /// A second random stream, so that leaving out a fault does not change the others.
     chance: Random,
+    /// A third one, for reloads.
+    reloading: Random,
     faults: ClusterFaults,
     /// The number of faults so far, left out or not.
     fault_count: usize,
@@ -304,6 +313,7 @@ impl Cluster {
             self.report.steps += 1;
             self.fault();
             self.isolate();
+            self.draw_reload();
             self.step();
             if self.is_undecided {
                 break;
@@ -365,6 +375,7 @@ impl Cluster {
     /// Lets something happen: time passes, and one member does one thing.
     fn step(&mut self) {
         self.pass_time();
+        self.continue_reloads();
         for host in 0..self.hosts.len() {
             if self.hosts[host].member.is_none()
                 && self.hosts[host].restart_at_ms <= self.now.mono_ms

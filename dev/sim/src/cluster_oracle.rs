@@ -236,7 +236,9 @@ impl ClusterOracle {
         known.is_adopting = false;
         // A start makes durable what it reads, before it reads it.
         known.durable = begun.last;
-        known.applied = begun.records.last().map_or(begun.snapshot, |(zxid, _)| *zxid);
+        let applied =
+            &begun.records[..begun.records.len() - begun.tail.as_ref().map_or(0, Vec::len)];
+        known.applied = applied.last().map_or(begun.snapshot, |(zxid, _)| *zxid);
         known.serves = false;
         // The content of a snapshot was committed, unless Java has taken it.
         assert!(

@@ -38,7 +38,7 @@ mod standalone;
 mod told;
 mod trace;
 
-pub use cluster::{Cluster, ClusterReport, FaultLog, Scenario};
+pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
 pub use random::Random;
 pub use shrink::{Failure, shrink};

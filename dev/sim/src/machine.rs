@@ -5,20 +5,21 @@ use crate::layout;
 use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_auth::{SchemeOptions, Schemes};
-use oxkeeper_ledger::{place, replay, write_whole};
+use oxkeeper_ledger::{Reached, Stop, place, replay_to, write_whole};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
-use oxkeeper_replica::core::{CoreOptions, Input, LocalSessions, Slices};
+use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item};
 use oxkeeper_replica::prepare::PrepareOptions;
-use oxkeeper_replica::request::Now;
+use oxkeeper_replica::reload::{self, State};
+use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{DiskRef, OpenError, OpenOptions, Store};
 use oxkeeper_tree::{Tree, TreeOptions, View};
-use oxkeeper_zab::Vitals;
+use oxkeeper_zab::{Tail, Vitals};
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -66,6 +67,10 @@ pub struct Start {
     pub is_right: bool,
     /// The transactions behind the snapshot.
     pub records: Vec<(Zxid, Bytes)>,
+    /// Those of them that a reload has left unapplied; `None` after any other start.
+    pub tail: Option<Tail>,
+    /// What has become of each connection that a reload has handed over.
+    pub adopted: Vec<Option<ConnId>>,
     /// The last zxid.
     pub last: Zxid,
     /// The number of transactions whose digest was not the tree's.
@@ -91,6 +96,18 @@ pub fn tree_options() -> TreeOptions {
 /// # Errors
 /// The reason why the server ends.
 pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Start), Death> {
+    open_to(disk, options, None)
+}
+
+/// Does the same as [`open`], but stops where the process before a reload has.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_to(
+    disk: &DiskRef,
+    options: &OpenOptions,
+    stop: Option<Stop>,
+) -> Result<(Store, Tree, Start), Death> {
     let opened =
         oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
             .map_err(|error| match error {
@@ -112,19 +129,25 @@ pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Start
         is_right: true,
         snapshot: tree.last_zxid(),
         records: Vec::new(),
+        tail: None,
+        adopted: Vec::new(),
         last: opened.last_zxid,
         mismatches: 0,
     };
     let (records, mismatches) = (&mut start.records, &mut start.mismatches);
-    let is_right = replay(
+    let Reached { is_right, tail } = replay_to(
         &mut tree,
+        &opened.store,
         &opened.log,
+        stop,
         |zxid, payload| records.push((zxid, Bytes::copy_from_slice(payload))),
         |_| *mismatches += 1,
     )
     .expect("a logged transaction can be read");
-    start.is_right = is_right;
-    tree.set_last_zxid(opened.last_zxid);
+    if tail.is_none() {
+        tree.set_last_zxid(opened.last_zxid);
+    }
+    (start.is_right, start.tail) = (is_right, tail);
     start.has_orphans = !tree.orphaned_owners().is_empty();
     let mut store = opened.store;
     if opened.needs_snapshot {
@@ -370,6 +393,58 @@ impl Reactors {
         seen.extend(outputs.resumes.drain(..).map(Seen::Resume));
         seen.extend(outputs.closes.drain(..).map(Seen::Close));
         seen
+    }
+
+    /// Makes the fronts come to rest for a reload, or go on.
+    pub fn quiesce(&mut self, is_on: bool) {
+        for reactor in &mut self.0 {
+            reactor.front.quiesce(is_on, &mut reactor.outputs);
+        }
+    }
+
+    /// Returns the longest pause that all clients bear.
+    pub fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
+        let of_fronts = self.0.iter().filter_map(|reactor| reactor.front.tolerance(core, tree));
+        of_fronts.min().map(|tolerance| tolerance.pause_ms)
+    }
+
+    /// Returns the state for a reload, unless the server is busy. Each connection has its front and
+    /// its slot in `extra`.
+    pub fn export(&self, now: Now, tree: &Tree, core: &Core) -> Option<State> {
+        // As in the server, the last bytes of a connection are sent before it is closed.
+        if self.0.iter().any(|reactor| !reactor.outputs.closes.is_empty()) {
+            return None;
+        }
+        let fronts: Vec<&Front> = self.0.iter().map(|reactor| &reactor.front).collect();
+        let state = reload::export(now, tree, core, &fronts, |id, connection| {
+            let buffers = &self.0[usize::from(id.front)].outputs.buffers;
+            connection.unsent = buffers.get(id.slot as usize).cloned().unwrap_or_default();
+            connection.extra = [&[id.front as u8][..], &id.slot.to_be_bytes()].concat();
+            true
+        });
+        state.ok()
+    }
+
+    /// Takes the connections of the process before a reload. Returns their new ids.
+    pub fn adopt(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        core: &mut Core,
+        state: &State,
+        tail: Option<Tail>,
+    ) -> Vec<Option<ConnId>> {
+        let mut fronts: Vec<_> = self.0.iter_mut().map(|reactor| &mut reactor.front).collect();
+        let ids = reload::adopt(now, tree, core, &mut fronts, state, tail);
+        for (id, connection) in ids.iter().zip(&state.connections) {
+            if let Some(id) = id {
+                self.0[usize::from(id.front)]
+                    .outputs
+                    .buffer(id.slot)
+                    .clone_from(&connection.unsent);
+            }
+        }
+        ids
     }
 
     /// Puts something into the inbox of a front.

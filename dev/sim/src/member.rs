@@ -11,13 +11,14 @@ use crate::random::Random;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
-use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, last_seen, show_members};
+use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, Stop, last_seen, show_members};
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};
 use oxkeeper_replica::effects::Effects;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
+use oxkeeper_replica::reload::State;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{Search, Shrinking, Tree};
@@ -174,6 +175,7 @@ impl Member {
     /// Starts a member like the server, in the ensemble that its configuration files name.
     ///
     /// `was_more`: `db.autocreate` is off, so that an empty directory counts as a lost one.
+    /// `handed`: what the process before a reload has left.
     ///
     /// # Errors
     /// What ends the server.
@@ -184,11 +186,13 @@ impl Member {
         now: Now,
         seed: u64,
         was_more: bool,
+        handed: Option<&State>,
     ) -> Result<(Self, Start), Death> {
         let (files, mut known) = ConfigFiles::read(disk, sid);
-        let (store, mut tree, begun) = machine::open(
+        let (store, mut tree, mut begun) = machine::open_to(
             disk,
             &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() },
+            handed.and_then(State::applied).map(|at| Stop { at, may_have_tail: true }),
         )?;
         let start = |error: &dyn std::fmt::Display| Death::Start(error.to_string());
         let mut durable = oxkeeper_ledger::claims(&store, sid, false).map_err(|damaged| {
@@ -246,6 +250,9 @@ impl Member {
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         core.keep_clients(now, options.keep_clients_ms);
         core.set_slices(options.slices);
+        if let Some(state) = handed {
+            begun.adopted = reactors.adopt(now, &tree, &mut core, state, begun.tail.clone());
+        }
         let mut member = Self {
             reactors,
             schemes,
@@ -335,6 +342,21 @@ impl Member {
     /// Returns whether the log thread has work.
     pub fn has_work(&self) -> bool {
         !self.work.is_empty()
+    }
+
+    /// The reactors.
+    pub fn reactors(&mut self) -> &mut Reactors {
+        &mut self.reactors
+    }
+
+    /// Returns the longest pause that all its clients bear.
+    pub fn tolerance_ms(&self) -> Option<u64> {
+        self.reactors.tolerance_ms(&self.core, &self.tree)
+    }
+
+    /// Returns its state for a reload, unless it is busy.
+    pub fn export(&self, now: Now) -> Option<State> {
+        self.reactors.export(now, &self.tree, &self.core)
     }
 
     /// Accepts a connection. Returns its slot.
@@ -718,7 +740,7 @@ impl Effects for Member {
     fn peer_step(&mut self, step: PeerStep) {
         if let PeerStep::Send { packet, .. } = &step
             && packet.kind == PacketKind::ACKEPOCH
-            && packet.data.as_deref() != Some(&(-1i32).to_be_bytes())
+            && !packet.data.as_ref().is_some_and(|data| data.starts_with(&(-1i32).to_be_bytes()))
         {
             self.events.push(Event::Promised(self.proposed_epoch));
         }

@@ -78,14 +78,14 @@ fn a_few_seeds_violate_nothing() {
 /// The learner that completes the quorum needs a snapshot, and the leader has none on its disk.
 #[test]
 fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
-    seeds(83_287, 1, None);
+    assert_eq!(seeds(83_287, 1, None).reloads.done, 0, "a reload would make it another run");
 }
 
 /// A follower's log is removed, a snapshot covers all of it but the last transaction, and the next
 /// leader sends transactions of its own epoch.
 #[test]
 fn a_new_epoch_does_not_hide_a_removed_log() {
-    seeds(89_099, 1, None);
+    assert_eq!(seeds(89_099, 1, None).reloads.done, 0, "a reload would make it another run");
 }
 
 #[test]
@@ -124,6 +124,15 @@ fn whatever_goes_wrong() {
         ("heavy writes in the quiet time", sum.experiments[6], 10),
         ("clients turned away", sum.shut_out, 100),
         ("requests that waited for their turn", sum.delayed, 1_000),
+        ("reloads", sum.reloads.done, 120),
+        ("reloads with a tail", sum.reloads.tails, 15),
+        ("reloads that asked for a long DIFF", sum.reloads.diffs_wanted, 10),
+        ("reloads refused", sum.reloads.refused, 15),
+        ("crashes in a reload", sum.reloads.crashed, 8),
+        ("connections adopted", sum.reloads.connections, 60),
+        ("watches adopted", sum.reloads.watches, 20),
+        ("connections closed while loading", sum.reloads.late, 7),
+        ("clients that noticed no reload in the quiet time", sum.reloads.unnoticed, 15),
     ] {
         assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");
     }

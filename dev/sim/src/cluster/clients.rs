@@ -2,6 +2,8 @@
 
 use super::*;
 use oxkeeper_proto::SessionId;
+use oxkeeper_replica::reload::Connection;
+use oxkeeper_replica::request::ConnId;
 
 /// A server's socket. It takes a client's requests while the server is paused, and holds them after
 /// the client has gone.
@@ -91,7 +93,7 @@ impl Cluster {
     }
 
     /// Lets servers notice connections that clients have closed.
-    fn let_go(&mut self, index: usize) {
+    pub(super) fn let_go(&mut self, index: usize) {
         if let Some((front, slot)) = self.clients[index].take_dropped() {
             self.leave(self.at[index], front, slot);
         }
@@ -115,6 +117,49 @@ impl Cluster {
     /// Ends the connections of a server that has stopped.
     pub(super) fn forget_sockets(&mut self, host: usize) {
         self.sockets.retain(|socket| socket.host != host);
+    }
+
+    /// Returns the front and the slot of each socket of a server.
+    pub(super) fn places(&self, host: usize) -> Vec<(usize, u32)> {
+        let sockets = self.sockets.iter().filter(|socket| socket.host == host);
+        sockets.map(|socket| (socket.front, socket.slot)).collect()
+    }
+
+    /// Closes a socket that the server's process knows nothing of.
+    pub(super) fn forget_line(&mut self, host: usize, (front, slot): (usize, u32)) {
+        self.sockets.retain(|socket| !socket.is((host, front, slot)));
+        if let Some(index) = self.client_at(host, front, slot) {
+            self.clients[index].hung_up(self.now.mono_ms);
+        }
+    }
+
+    /// Moves all sockets of a reloaded server from their old fronts and slots to the new ones.
+    pub(super) fn move_sockets(
+        &mut self,
+        host: usize,
+        moves: &[((usize, u32), ConnId, &Connection)],
+    ) {
+        let find = |front: &mut usize, slot: &mut u32| {
+            let (_, id, connection) = moves.iter().find(|(old, ..)| *old == (*front, *slot))?;
+            (*front, *slot) = (usize::from(id.front), id.slot);
+            Some(*connection)
+        };
+        for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
+            let connection = find(&mut socket.front, &mut socket.slot).expect("others are closed");
+            let mut frames = VecDeque::new();
+            let mut r = Reader::new(&connection.unread);
+            while let Ok(Some(frame)) = r.buffer() {
+                frames.push_back((connection.session, frame.to_vec()));
+            }
+            frames.append(&mut socket.unread);
+            (socket.unread, socket.is_read) = (frames, connection.parked.is_empty());
+            socket.moved_ms = self.now.mono_ms;
+        }
+        for (client, _) in self.clients.iter_mut().zip(&self.at).filter(|(_, at)| **at == host) {
+            if let Line::Up { front, slot } | Line::Asking { front, slot } = &mut client.line {
+                find(front, slot).expect("others are closed");
+            }
+        }
     }
 
     fn hang_up(&mut self, host: usize, front: usize, slot: u32) {
@@ -298,7 +343,7 @@ impl Cluster {
 
     fn read_frames(&mut self, host: usize, front: usize, slot: u32) {
         let now = self.local_now(host);
-        loop {
+        while self.hosts[host].reload.is_none() {
             let Some(socket) =
                 self.sockets.iter_mut().find(|socket| socket.is((host, front, slot)))
             else {
@@ -378,7 +423,7 @@ impl Cluster {
     }
 
     /// Lets a client notice that the server has closed its connection.
-    fn end_line(&mut self, host: usize, front: usize, slot: u32) {
+    pub(super) fn end_line(&mut self, host: usize, front: usize, slot: u32) {
         let client = self.client_at(host, front, slot);
         self.hang_up(host, front, slot);
         if let Some(index) = client {
@@ -452,13 +497,19 @@ impl Cluster {
 
     /// Returns the session, the timeout and the pace of a client that is connected with a global
     /// session. If it has resumed that with another timeout, the shorter one counts.
-    fn holder(&self, index: usize) -> Option<(i64, u64, Pace)> {
+    pub(super) fn holder(&self, index: usize) -> Option<(i64, u64, Pace)> {
         let (client, host) = (&self.clients[index], self.at[index]);
-        let Line::Up { front, slot } = client.line else { return None };
+        let pace = self.pace_of(index)?;
         let member = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients)?;
         let logged_ms = member.tree().session_timeout_ms(client.session)? as u64;
-        let socket = self.sockets.iter().find(|socket| socket.is((host, front, slot)))?;
-        Some((client.session.0, client.timeout_ms().min(logged_ms), socket.pace))
+        Some((client.session.0, client.timeout_ms().min(logged_ms), pace))
+    }
+
+    /// Returns the pace of a client that has a session on its connection.
+    pub(super) fn pace_of(&self, index: usize) -> Option<Pace> {
+        let Line::Up { front, slot } = self.clients[index].line else { return None };
+        let place = (self.at[index], front, slot);
+        self.sockets.iter().find(|socket| socket.is(place)).map(|socket| socket.pace)
     }
 
     fn check_learned(&mut self, host: usize, index: usize, learned: Learned) {

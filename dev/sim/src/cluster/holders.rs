@@ -15,20 +15,20 @@ const COARSE_INTERVAL_MS: u64 = 70;
 const LET_GO_BOUND_MS: u64 = 2200;
 const BUSY_MS: u64 = 10_000;
 /// Clients with this timeout or more notice no election in one data centre.
-const UNNOTICED_MS: u64 = 4000;
+pub(super) const UNNOTICED_MS: u64 = 4000;
 
 /// A client with its connection.
 #[derive(Clone, Copy, Debug)]
-struct Holder {
-    index: usize,
-    host: usize,
-    session: i64,
-    timeout_ms: u64,
+pub(super) struct Holder {
+    pub index: usize,
+    pub host: usize,
+    pub session: i64,
+    pub timeout_ms: u64,
 }
 
 impl Cluster {
     /// Connects the clients, to one member after the other, and lets them be idle for a while.
-    fn seat_holders(&mut self, chance: &mut Random) -> Result<Vec<Holder>, Disturbed> {
+    pub(super) fn seat_holders(&mut self, chance: &mut Random) -> Result<Vec<Holder>, Disturbed> {
         let members: Vec<usize> =
             self.oracle.config().members.keys().map(|sid| sid.0 as usize - 1).collect();
         let first = chance.below(members.len() as u64) as usize;
@@ -59,7 +59,7 @@ impl Cluster {
         Ok(self.clients.iter().enumerate().filter_map(holder).collect())
     }
 
-    fn is_seated(&self, holder: &Holder) -> bool {
+    pub(super) fn is_seated(&self, holder: &Holder) -> bool {
         matches!(self.clients[holder.index].line, Line::Up { .. })
     }
 

@@ -6,6 +6,18 @@ use super::*;
 impl Cluster {
     /// Ends a member's process, with a power cut if there is a seed for it.
     pub(super) fn end(&mut self, host: usize, power_cut: Option<u64>) {
+        self.hosts[host].reload = None;
+        self.forget_sockets(host);
+        self.end_process(host, power_cut);
+        for index in 0..CLIENTS {
+            if self.at[index] == host {
+                self.clients[index].hung_up(self.now.mono_ms);
+            }
+        }
+    }
+
+    /// Does the same as [`Self::end`], but leaves the connections of clients open.
+    pub(super) fn end_process(&mut self, host: usize, power_cut: Option<u64>) {
         trace!("{host}: ends, power cut {}", power_cut.is_some());
         let member = self.hosts[host].member.take();
         if let Some(member) = &member {
@@ -20,7 +32,6 @@ impl Cluster {
         }
         (self.hosts[host].armed, self.hosts[host].paused_since_ms) = (None, None);
         self.hosts[host].listens.clear();
-        self.forget_sockets(host);
         self.hosts[host].disk.crash();
         if let Some(seed) = power_cut {
             self.hosts[host].disk.power_cut(seed);
@@ -59,11 +70,6 @@ impl Cluster {
                 self.connect(other, host, false);
             }
         }
-        for index in 0..CLIENTS {
-            if self.at[index] == host {
-                self.clients[index].hung_up(self.now.mono_ms);
-            }
-        }
     }
 
     pub(super) fn start(&mut self, host: usize) {
@@ -88,6 +94,12 @@ impl Cluster {
                     (self.had_java, self.told.is_off) = (true, true);
                 }
             }
+            if self.hosts[host].javas_life.is_some() && self.hosts[host].reload.is_some() {
+                // Java takes over no connections.
+                self.end(host, None);
+                continue;
+            }
+            let handed = self.handed_state(host);
             let Host { disk, is_lost, is_odd, .. } = &self.hosts[host];
             // An operator who empties a damaged directory also turns `db.autocreate` off.
             let (disk, was_more): (DiskRef, bool) = (mutants::disk(disk), *is_lost && !*is_odd);
@@ -101,6 +113,7 @@ impl Cluster {
                 now,
                 draw,
                 was_more,
+                handed.as_ref(),
             );
             if self.hosts[host].disk.stopped_before().is_some() {
                 let power_cut = Some(self.random.bits());
@@ -111,6 +124,9 @@ impl Cluster {
                 Ok((member, begun)) => {
                     self.oracle.begun(host, &begun);
                     self.hosts[host].member = Some(member);
+                    if let Some(state) = &handed {
+                        self.finish_reload(host, state, &begun.adopted);
+                    }
                     self.hosts[host].oracle_answer = None;
                     self.report.starts += 1;
                     self.process_outputs(host);

@@ -100,6 +100,10 @@ impl Cluster {
             self.scenario.seed,
             self.roles()
         );
+        if self.scenario.reloads && !self.reloading.one_in(4) {
+            trace!("quiet time: reloads, {leader} leads");
+            return self.observe_reloads(chance);
+        }
         trace!("quiet time: {experiment:?}, {leader} leads");
         self.report.experiments[experiment as usize] += 1;
         let before = self.followed_leaders();
@@ -373,7 +377,7 @@ impl Cluster {
     }
 
     /// Waits until no server has an open request. A client without a connection keeps its own.
-    fn await_answers(&mut self) -> Result<(), Disturbed> {
+    pub(super) fn await_answers(&mut self) -> Result<(), Disturbed> {
         for _ in 0..1000 {
             if !self.clients.iter().any(|client| client.line != Line::Down && client.is_waiting()) {
                 return Ok(());

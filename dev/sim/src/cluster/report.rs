@@ -62,8 +62,47 @@ pub struct ClusterReport {
     pub experiments: [usize; 7],
     /// Expiries at which it was checked that the client had been told.
     pub expiries: usize,
+    pub reloads: ReloadCounts,
     /// A hash of everything that has happened. Two runs of one seed have the same.
     pub trace: u64,
+}
+
+/// The reloads of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReloadCounts {
+    /// New processes that have started with a state.
+    pub done: usize,
+    /// Those of them whose log went on behind the tree.
+    pub tails: usize,
+    /// Catch-ups from the files in which the leader knew that it should avoid a snapshot.
+    pub diffs_wanted: usize,
+    /// Members that have not come to rest, and went on.
+    pub refused: usize,
+    /// New processes that have crashed while they loaded.
+    pub crashed: usize,
+    /// Adopted connections with a session, and their watched paths.
+    pub connections: usize,
+    pub watches: usize,
+    /// Connections whose deadline has passed while the new process loaded.
+    pub late: usize,
+    /// Experiments in the quiet time, and clients that were seen to notice nothing in them.
+    pub rounds: usize,
+    pub unnoticed: usize,
+}
+
+impl std::ops::AddAssign for ReloadCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.done += other.done;
+        self.tails += other.tails;
+        self.diffs_wanted += other.diffs_wanted;
+        self.refused += other.refused;
+        self.crashed += other.crashed;
+        self.connections += other.connections;
+        self.watches += other.watches;
+        self.late += other.late;
+        self.rounds += other.rounds;
+        self.unnoticed += other.unnoticed;
+    }
 }
 
 impl std::ops::AddAssign for ClusterReport {
@@ -102,6 +141,7 @@ impl std::ops::AddAssign for ClusterReport {
         self.handed_on += other.handed_on;
         self.delayed += other.delayed;
         self.expiries += other.expiries;
+        self.reloads += other.reloads;
         self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
@@ -140,6 +180,16 @@ impl ClusterReport {
             ("quiet: hand-overs", self.experiments[4] as u64),
             ("quiet: partitions", self.experiments[5] as u64),
             ("quiet: heavy writes", self.experiments[6] as u64),
+            ("quiet: reloads", self.reloads.rounds as u64),
+            ("quiet: clients that noticed no reload", self.reloads.unnoticed as u64),
+            ("reloads", self.reloads.done as u64),
+            ("reloads with a tail", self.reloads.tails as u64),
+            ("reloads that asked for a long DIFF", self.reloads.diffs_wanted as u64),
+            ("reloads refused", self.reloads.refused as u64),
+            ("crashes in a reload", self.reloads.crashed as u64),
+            ("connections adopted", self.reloads.connections as u64),
+            ("watches adopted", self.reloads.watches as u64),
+            ("connections closed while loading", self.reloads.late as u64),
             ("expiries checked", self.expiries as u64),
             ("configurations", self.reconfigurations as u64),
             ("servers made new", self.replaced as u64),

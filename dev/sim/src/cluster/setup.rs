@@ -123,6 +123,7 @@ impl Cluster {
         let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
         let mut cluster = Self {
             chance: Random::new(random.bits()),
+            reloading: Random::new(scenario.seed ^ 0x0e8e_c000),
             scenario,
             faults,
             fault_count: 0,

@@ -260,6 +260,7 @@ impl Cluster {
 
     /// Sends a learner what it lacks from the files of its leader.
     fn catch_up(&mut self, host: usize, link: LinkId, job: &SyncJob) {
+        self.report.reloads.diffs_wanted += usize::from(job.wants_diff);
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
         let mut pieces = Vec::new();
