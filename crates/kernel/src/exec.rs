@@ -1,0 +1,224 @@
+//! What a process needs in order to replace its program and keep its descriptors.
+//!
+//! Without Linux's calls, [`memory_file`] and [`listen_for_callers`] fail with
+//! `ErrorKind::Unsupported`, and a server cannot be reloaded.
+
+use std::ffi::{CString, OsStr, OsString};
+use std::fs::File;
+use std::io;
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+
+/// Replaces this process's program, with exactly these arguments and `NAME=value` variables. The
+/// descriptors in `kept` stay open. It returns only if that fails, and has then changed nothing.
+///
+/// `Command::exec` would not do: it restores the default for SIGPIPE even if it fails, and the
+/// other threads would go on with that.
+pub fn replace_program(
+    program: &Path,
+    arguments: &[OsString],
+    variables: &[OsString],
+    kept: &[RawFd],
+) -> io::Error {
+    let text = |text: &OsStr| CString::new(text.as_bytes());
+    let all = |texts: &[OsString]| texts.iter().map(|one| text(one)).collect::<Result<Vec<_>, _>>();
+    let (Ok(program), Ok(arguments), Ok(variables)) =
+        (text(program.as_os_str()), all(arguments), all(variables))
+    else {
+        return io::ErrorKind::InvalidInput.into();
+    };
+    let pointers = |texts: &[CString]| -> Vec<*const libc::c_char> {
+        texts.iter().map(|text| text.as_ptr()).chain([std::ptr::null()]).collect()
+    };
+    let (argv, envp) = (pointers(&arguments), pointers(&variables));
+    let error = match kept.iter().try_for_each(|number| set_flags(*number, 0)) {
+        Ok(()) => {
+            // SAFETY: the texts end with a zero and the lists with a null pointer, and all of them
+            // outlive the call.
+            unsafe { libc::execve(program.as_ptr(), argv.as_ptr(), envp.as_ptr()) };
+            io::Error::last_os_error()
+        }
+        Err(error) => error,
+    };
+    kept.iter().for_each(|number| drop(set_flags(*number, libc::FD_CLOEXEC)));
+    error
+}
+
+fn set_flags(number: RawFd, flags: libc::c_int) -> io::Result<()> {
+    // SAFETY: the call takes numbers, and only changes what an exec does with the descriptor.
+    let done = unsafe { libc::fcntl(number, libc::F_SETFD, flags) };
+    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Takes a descriptor that [`replace_program`] has kept. From now on no child inherits it. Call
+/// this before there is another thread.
+///
+/// # Errors
+/// It is not open, was not inherited, or has been taken already.
+pub fn inherit(number: RawFd) -> io::Result<OwnedFd> {
+    // SAFETY: the call takes numbers and changes nothing.
+    if number <= libc::STDERR_FILENO || unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
+        return Err(io::Error::other(format!("descriptor {number} was not inherited")));
+    }
+    set_flags(number, libc::FD_CLOEXEC)?;
+    // SAFETY: the descriptor is open, and has no owner: whatever this program opens has
+    // FD_CLOEXEC, and so has whatever this function has returned.
+    Ok(unsafe { OwnedFd::from_raw_fd(number) })
+}
+
+/// Blocks or unblocks signals for the calling thread. New threads and a new program inherit that.
+pub fn block_signals(signals: &[libc::c_int], is_blocked: bool) {
+    let mut set = MaybeUninit::<libc::sigset_t>::uninit();
+    let how = if is_blocked { libc::SIG_BLOCK } else { libc::SIG_UNBLOCK };
+    // SAFETY: the first call initialises the set. The others fail only for unknown numbers.
+    unsafe {
+        libc::sigemptyset(set.as_mut_ptr());
+        for signal in signals {
+            libc::sigaddset(set.as_mut_ptr(), *signal);
+        }
+        libc::pthread_sigmask(how, set.as_ptr(), std::ptr::null_mut());
+    }
+}
+
+/// Returns an empty file in memory, which has no name in any file system.
+///
+/// # Errors
+/// Those of the system.
+pub fn memory_file() -> io::Result<File> {
+    #[cfg(linux_calls)]
+    return Ok(rustix::fs::memfd_create("oxkeeper-reload", rustix::fs::MemfdFlags::CLOEXEC)?.into());
+    #[cfg(not(linux_calls))]
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns the path by which this program was started, after any search in `PATH`. Unlike
+/// `current_exe`, it has its symbolic links, and does not change when the file is replaced.
+pub fn started_as() -> Option<PathBuf> {
+    #[cfg(linux_calls)]
+    return Some(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from);
+    #[cfg(not(linux_calls))]
+    std::env::current_exe().ok()
+}
+
+/// Returns a path by which this process and its children can run an open program, even if its
+/// name has been given to another file since. `None` if the system has no such paths.
+pub fn path_of(file: &File) -> Option<PathBuf> {
+    let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+    (cfg!(linux_calls) && path.exists()).then_some(path)
+}
+
+/// Sets the name that `ps` and `pgrep` know. Call this on the main thread.
+pub fn set_process_name(name: &OsStr) {
+    if cfg!(linux_calls) {
+        let _ = std::fs::write("/proc/self/comm", name.as_bytes());
+    }
+}
+
+/// Returns the address of a process for [`listen_for_callers`]. It is in no file system, so it
+/// ends with the process. The start time tells apart containers that share a network.
+#[cfg(linux_calls)]
+fn address_of(process: u32) -> io::Result<SocketAddr> {
+    use std::os::linux::net::SocketAddrExt as _;
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    let began = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
+    SocketAddr::from_abstract_name(format!("oxkeeper-reload-{process}-{}", began.unwrap_or("0")))
+}
+
+#[cfg(not(linux_calls))]
+fn address_of(_process: u32) -> io::Result<SocketAddr> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Listens at an address that [`call`] finds by the id of this process.
+///
+/// # Errors
+/// Those of the system.
+pub fn listen_for_callers() -> io::Result<UnixListener> {
+    UnixListener::bind_addr(&address_of(std::process::id())?)
+}
+
+/// Connects to a process that has called [`listen_for_callers`].
+///
+/// # Errors
+/// `ConnectionRefused` if it has not, even if another process listens at its address.
+pub fn call(process: u32) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect_addr(&address_of(process)?)?;
+    if peer_of(&stream)?.process != process {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    Ok(stream)
+}
+
+/// Who is at the other end of a socket, as the kernel knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its process id; 0 if it is in another namespace.
+    pub process: u32,
+    /// Its effective user id.
+    pub user: u32,
+}
+
+/// Returns who is at the other end of a socket.
+///
+/// # Errors
+/// Those of the system.
+#[cfg(linux_calls)]
+pub fn peer_of(stream: &UnixStream) -> io::Result<Peer> {
+    let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
+    let mut length = size_of::<libc::ucred>() as libc::socklen_t;
+    let (socket, into) = (stream.as_raw_fd(), (&raw mut peer).cast());
+    // SAFETY: the kernel writes at most `length` bytes.
+    let done =
+        unsafe { libc::getsockopt(socket, libc::SOL_SOCKET, libc::SO_PEERCRED, into, &mut length) };
+    if done != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(Peer { process: peer.pid.unsigned_abs(), user: peer.uid })
+}
+
+/// Returns who is at the other end of a socket.
+///
+/// # Errors
+/// Always `Unsupported`.
+#[cfg(not(linux_calls))]
+pub fn peer_of(_stream: &UnixStream) -> io::Result<Peer> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::fd::IntoRawFd as _;
+
+    #[test]
+    fn only_an_inherited_descriptor_is_taken_and_only_once() {
+        let number = tempfile::tempfile().unwrap().into_raw_fd();
+        assert!(inherit(number).is_err() && inherit(1).is_err() && inherit(RawFd::MAX).is_err());
+        set_flags(number, 0).unwrap();
+        let _owned = inherit(number).unwrap();
+        assert!(inherit(number).is_err());
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_descriptors_closed_on_exec() {
+        let file = tempfile::tempfile().unwrap();
+        let error = replace_program(Path::new("/nowhere"), &["x".into()], &[], &[file.as_raw_fd()]);
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+        assert_eq!(rustix::io::fcntl_getfd(&file), Ok(rustix::io::FdFlags::CLOEXEC));
+    }
+
+    #[test]
+    fn a_process_is_called_only_while_it_listens() {
+        let own = std::process::id();
+        assert!(call(own).is_err());
+        let listener = listen_for_callers();
+        assert_eq!(call(own).is_ok(), cfg!(linux_calls));
+        drop(listener);
+        assert!(call(own).is_err());
+    }
+}
