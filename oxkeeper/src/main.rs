@@ -52,6 +52,11 @@ fn main() -> ExitCode {
             }
         }
     }
+    // The check of a reload takes the way of the start that it checks. The server sees the flag
+    // in the arguments of the process.
+    if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
+        arguments.remove(0);
+    }
     if let Some(code) = container::run(&program, &arguments) {
         return code;
     }

@@ -1,5 +1,6 @@
 //! Runs the real program as a user does: start, write, watch, ask a four-letter word, `kill -9`,
-//! start again. It needs nothing but Rust; `compat-tests` has the thorough tests of the program.
+//! start again, reload. It needs nothing but Rust; `compat-tests` has the thorough tests of the
+//! program.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,6 +18,23 @@ use oxkeeper_testkit::ports::free_port;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_oxkeeper");
+
+/// Points the link by which a server is started at a program.
+fn install(directory: &Path, program: &Path) {
+    let link = directory.join("oxkeeper");
+    let _ = fs::remove_file(&link);
+    std::os::unix::fs::symlink(program, link).expect("a link");
+}
+
+/// Runs `oxkeeper reload`. Returns its exit code and all that it prints.
+#[cfg(target_os = "linux")]
+fn reload(process: u32) -> (Option<i32>, String) {
+    let output = Command::new(PROGRAM).args(["reload", "--pid", &process.to_string()]).output();
+    let output = output.expect("the program starts");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+}
 
 /// A running server. Dropping the value ends it with `SIGKILL`.
 struct Server {
@@ -39,7 +57,8 @@ impl Server {
         fs::write(&configuration, text).expect("zoo.cfg");
         let log = directory.join("server.log");
         let output = File::create(&log).expect("the server's log");
-        let process = Command::new(env!("CARGO_BIN_EXE_oxkeeper"))
+        install(directory, Path::new(PROGRAM));
+        let process = Command::new(directory.join("oxkeeper"))
             .arg(&configuration)
             .current_dir(directory)
             .stdin(Stdio::null())
@@ -68,7 +87,7 @@ impl Server {
         let client = Builder::new(&self.address.to_string(), SESSION_TIMEOUT_MS)
             .expect("a valid address")
             .on_event(move |event| {
-                if !event.path.is_empty() {
+                if !event.path.is_empty() || event.state != State::Connected {
                     drop(sender.send(event));
                 }
             })
@@ -110,4 +129,46 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
     let server = Server::start(directory.path());
     let (reader, _) = server.connect();
     assert_eq!(reader.get("/smoke", false).unwrap(), (Some(b"second".to_vec()), written));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn clients_notice_neither_a_reload_nor_a_refused_one() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (directory, configuration) = (directory.path(), directory.path().join("zoo.cfg"));
+    let server = Server::start(directory);
+    let (process, original) = (server.process.id(), fs::read_to_string(&configuration).unwrap());
+    let (client, events) = server.connect();
+    client.create("/smoke", None, &Acl::open(), CreateMode::EPHEMERAL, -1).unwrap();
+    client.get("/smoke", true).unwrap();
+
+    let other_directory = format!("dataDir={}", directory.join("other").display());
+    for (line, program, exit_code, words) in [
+        ("tickTime=soon", PROGRAM, 1, "tickTime"),
+        (&other_directory, PROGRAM, 3, "dataDir has changed"),
+        ("", "/bin/true", 1, "no verdict"),
+        ("", "/nowhere", 1, "cannot be run"),
+        ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
+        ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
+    ] {
+        fs::write(&configuration, format!("{original}{line}\n")).unwrap();
+        install(directory, Path::new(program));
+        let (code, text) = reload(process);
+        assert!(
+            code == Some(exit_code) && text.contains(words),
+            "{line} {program}: {code:?} {text}"
+        );
+    }
+    assert!(!directory.join("other").exists(), "the check writes nothing");
+    assert_eq!(fs::read_to_string(format!("/proc/{process}/comm")).unwrap(), "oxkeeper\n");
+    let answer = ask(&Security::default(), "localhost", server.address, "ruok", PATIENCE);
+    assert_eq!(answer.unwrap(), "imok");
+
+    // A lost connection would be the first event.
+    client.set("/smoke", Some(b"still mine"), 0).unwrap();
+    let event = events.recv_timeout(PATIENCE).expect("the watch fires");
+    assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
+
+    // This process would die of the signal.
+    assert_eq!(reload(std::process::id()).0, Some(3));
 }

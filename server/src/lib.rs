@@ -12,7 +12,7 @@
 //! | `disk` | the transaction writer, snapshots, recovery, restore |
 //! | `operator` | four-letter words, AdminServer, console, health |
 //! | [`preflight`] | the checks of a start, without starting |
-//! | `lifecycle` | open, start, stop, signals |
+//! | `lifecycle` | open, start, reload, stop, signals |
 
 #![forbid(unsafe_code)]
 
@@ -27,8 +27,10 @@ pub mod sasl;
 mod system;
 pub mod tls;
 
+pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
 pub use system::failure::Failure;
 
+use lifecycle::reload::{self, Heritage, Origin, Reloader};
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
@@ -61,7 +63,8 @@ fn run(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<(), Failure> {
     let failed = |e: config::ConfigError| Failure { exit_code: e.exit_code, message: e.message };
-    let request = match args::parse(arguments, variable).map_err(failed)? {
+    let origin = Origin::of_process();
+    let mut request = match args::parse(arguments, variable).map_err(failed)? {
         Invocation::Help => {
             println!("{}", args::USAGE);
             return Ok(());
@@ -73,10 +76,13 @@ fn run(
         Invocation::Serve(request) => request,
     };
     use_kerberos_configuration(&request);
-    oxkeeper_net::reserve_descriptors();
-    if let Err(error) = lifecycle::answer_sigquit() {
-        eprintln!("oxkeeper: SIGQUIT would end this server: {error}");
+    if origin.is_check() {
+        reload::answer_check(request);
+        return Ok(());
     }
+    oxkeeper_net::reserve_descriptors();
+    let (reloader, mut heritage) = Reloader::begin(origin)?;
+    request.content = heritage.as_mut().and_then(Heritage::take_content);
     let config::Loaded { config, notices } = config::load(&request).map_err(failed)?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
     let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));
@@ -97,5 +103,5 @@ fn run(
             "There is no time zone {name} (user.timezone) on this machine: times are those of UTC"
         );
     }
-    lifecycle::serve(config)
+    lifecycle::serve(config, reloader, heritage)
 }

@@ -1,13 +1,18 @@
 //! How clients authenticate: the options of all schemes, the SASL mechanism that the JAAS file asks
 //! for, and who its users are.
 
+mod book;
+
+pub(crate) use book::LoginBook;
+
 use crate::system::failure::Failure;
+use book::Authority;
 use log::{info, warn};
 use oxkeeper_auth::{
     Ensemble, Identity, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl,
     SchemeOptions, SessionSecret,
 };
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, SaslOptions, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_java_text::system;
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};
@@ -32,9 +37,18 @@ const DEFAULT_SECTION: &str = "Server";
 /// # Errors
 /// A JAAS file, a keytab or a rule that cannot be used.
 pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<SchemeOptions, Failure> {
+    scheme_options_with_book(config, metrics).map(|(options, _)| options)
+}
+
+/// As [`scheme_options`], with the book in which the logins of clients are entered.
+pub(crate) fn scheme_options_with_book(
+    config: &ServerConfig,
+    metrics: &Metrics,
+) -> Result<(SchemeOptions, Arc<LoginBook>), Failure> {
     let security = &config.security;
-    let login = find_login(config)?;
+    let (login, authority) = find_login(config)?.unzip();
     let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
+    let book = LoginBook::new(authority.unwrap_or(Authority::Nobody), scheme.clone());
     let mut proven: Vec<(&'static str, Arc<dyn ProvenScheme>)> = Vec::new();
     if security.providers.sasl {
         proven.push(("sasl", scheme.clone()));
@@ -52,12 +66,12 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
              section Server in -Djava.security.auth.login.config",
         ));
     }
-    let logins = login.map(|login| logins(login, &security.sasl, scheme));
+    let logins = login.map(|login| logins(login, scheme, book.clone()));
     let names = || Ensemble {
         observer: Some(Arc::new(NameChecks(Mutex::new(metrics.recorder())))),
         ..Ensemble::from_option(security.ensemble_names.as_deref())
     };
-    Ok(SchemeOptions {
+    let options = SchemeOptions {
         ensemble: security.providers.ensemble.then(names),
         proven,
         sasl: logins.map(|logins| Sasl { logins, keeps_failed: security.sasl.keeps_failed }),
@@ -67,7 +81,8 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
             .map(|schemes| schemes.iter().map(|scheme| scheme.as_str().into()).collect()),
         session_secret: session_secret(config)?,
         ..config.scheme_options()
-    })
+    };
+    Ok((options, book))
 }
 
 /// Counts the checks of the scheme `ensemble`.
@@ -245,7 +260,7 @@ pub(crate) fn open_section<T, E: fmt::Display>(
 }
 
 /// Returns how clients authenticate.
-fn find_login(config: &ServerConfig) -> Result<Option<Acceptor>, Failure> {
+fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
     match read_login(config, &path) {
         // Nobody has named the file, so it may be meant for other programs.
@@ -258,7 +273,10 @@ fn find_login(config: &ServerConfig) -> Result<Option<Acceptor>, Failure> {
 }
 
 /// As in Java, a file without the section `Server` is for others, such as the members' logins.
-fn read_login(config: &ServerConfig, path: &Path) -> Result<Option<Acceptor>, Failure> {
+fn read_login(
+    config: &ServerConfig,
+    path: &Path,
+) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let section = &config.security.sasl.section;
     // Java's words for a file that it cannot read, too.
     let missing = |cause: String| {
@@ -277,18 +295,33 @@ fn read_login(config: &ServerConfig, path: &Path) -> Result<Option<Acceptor>, Fa
         _ => Failure::unexpected(format!("{JAAS_FILE}={}: {error}", path.display())),
     })?;
     let place = format!("{JAAS_FILE}={}, section {section}", path.display());
-    open_section(config, logins, &place, |login| Acceptor::open(config, login)).map(Some)
+    open_section(config, logins, &place, |login| open_for_clients(config, login)).map(Some)
 }
 
-fn logins(login: Acceptor, options: &SaslOptions, scheme: Arc<SaslScheme>) -> Arc<dyn Logins> {
+fn open_for_clients(
+    config: &ServerConfig,
+    login: &Login,
+) -> Result<(Acceptor, Authority), KerberosError> {
     match login {
-        Acceptor::Digest(mut users) => {
-            if let Some(password) = &options.super_password {
-                Arc::make_mut(&mut users).set_super_password(password.reveal());
+        Login::Digest(users) => {
+            let mut users = users.clone();
+            if let Some(password) = &config.security.sasl.super_password {
+                users.set_super_password(password.reveal());
             }
-            Arc::new(Passwords { users, scheme })
+            let users = Arc::new(users);
+            Ok((Acceptor::Digest(users.clone()), Authority::Passwords(users)))
         }
-        Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme }),
+        Login::Kerberos(own) => {
+            let authority = Authority::of_keytab(&kerberos_settings(config).complete(own));
+            Ok((Acceptor::open(config, login)?, authority))
+        }
+    }
+}
+
+fn logins(login: Acceptor, scheme: Arc<SaslScheme>, book: Arc<LoginBook>) -> Arc<dyn Logins> {
+    match login {
+        Acceptor::Digest(users) => Arc::new(Passwords { users, scheme, book }),
+        Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme, book }),
     }
 }
 
@@ -339,13 +372,14 @@ fn refusal(message: &str) -> Failure {
 struct Passwords {
     users: Arc<Users>,
     scheme: Arc<SaslScheme>,
+    book: Arc<LoginBook>,
 }
 
 impl Logins for Passwords {
     fn begin(&self) -> Box<dyn Mechanism> {
         let acceptor =
             DigestAcceptor::new(Service::Clients, self.users.clone(), oxkeeper_tls::random());
-        Box::new(ClientLogin::new(Box::new(acceptor), self.scheme.clone()))
+        Box::new(ClientLogin::new(self.book.watch(acceptor), self.scheme.clone()))
     }
 
     fn may_block(&self) -> bool {
@@ -358,6 +392,7 @@ impl Logins for Passwords {
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,
+    book: Arc<LoginBook>,
 }
 
 impl fmt::Debug for Tickets {
@@ -369,7 +404,7 @@ impl fmt::Debug for Tickets {
 impl Logins for Tickets {
     fn begin(&self) -> Box<dyn Mechanism> {
         Box::new(ClientLogin::new(
-            Box::new(GssAcceptor::new(self.acceptor.context())),
+            self.book.watch(GssAcceptor::new(self.acceptor.context())),
             self.scheme.clone(),
         ))
     }

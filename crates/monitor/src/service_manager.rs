@@ -1,4 +1,4 @@
-//! Notifies systemd (`Type=notify`) that the server is ready, alive, and stopping.
+//! Notifies systemd (`Type=notify`) that the server is ready, alive, reloading, and stopping.
 //!
 //! The protocol is datagrams of `KEY=value` lines to the socket that `NOTIFY_SOCKET` names. Without
 //! that variable there is nothing to do.
@@ -53,10 +53,24 @@ impl Manager {
 
 /// Shows a line in the status of the service, if there is a service manager.
 pub fn show_status(text: &str) {
+    tell(&format!("STATUS={text}"));
+}
+
+/// Notifies the service manager that a reload begins, at this time of the monotonic clock.
+pub fn reloading(monotonic: Duration) {
+    tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic.as_micros()));
+}
+
+/// Notifies the service manager that the server goes on without the reload.
+pub fn not_reloaded() {
+    tell("READY=1");
+}
+
+fn tell(text: &str) {
     let Some(manager) = Manager::open() else { return };
     // A manager that reads nothing must not hold the server up.
     if manager.socket.set_nonblocking(true).is_ok() {
-        manager.send(&format!("STATUS={text}"));
+        manager.send(text);
     }
 }
 
@@ -64,9 +78,20 @@ pub fn show_status(text: &str) {
 /// server is alive: each time `check` returns. If `check` blocks for good, the watchdog ends the
 /// server.
 pub fn serving(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
+    begin(&format!("READY=1\nSTATUS={status}"), check)
+}
+
+/// Keeps the watchdog, which an earlier program of this process has started, content while the
+/// files are loaded.
+pub fn loading() -> Notifier {
+    // Reloads in quick succession must not put the first sign of life off for ever.
+    begin(if watchdog_interval().is_some() { "WATCHDOG=1" } else { "STATUS=Reloading" }, || ())
+}
+
+fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
     let ended = Arc::new(AtomicBool::new(false));
     let Some(manager) = Manager::open() else { return Notifier { manager: None, ended } };
-    manager.send(&format!("READY=1\nSTATUS={status}"));
+    manager.send(first);
     if let (Some(interval), Some(manager)) = (watchdog_interval(), Manager::open()) {
         let ended = ended.clone();
         let watch = move || {

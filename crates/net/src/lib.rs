@@ -15,7 +15,7 @@ mod write;
 
 pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
 pub use limits::{Admission, ConnectionLimits, Refusal};
-pub use listener::{Listener, is_ipv4_only, set_ipv4_only};
+pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
 pub use output::{Ledger, Output, Sent};
 pub use protected::{Opened, Protection};
 pub use queue::{Full, Queue, Wakeup};

@@ -3,9 +3,11 @@
 use crate::Stream;
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use socket2::{Domain, Protocol, Socket, Type};
+use rustix::event::{PollFd, PollFlags, poll};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The default length of the queue of connections that wait for `accept`: Linux allows no more by
@@ -24,6 +26,18 @@ pub fn set_ipv4_only(is_ipv4_only: bool) {
 /// Whether [`set_ipv4_only`] has limited the process to IPv4.
 pub fn is_ipv4_only() -> bool {
     IS_IPV4_ONLY.load(Ordering::Relaxed)
+}
+
+/// Changes the length of a listener's queue. -1 is the default, and the system cuts a number that
+/// is too large. Connections that wait already stay.
+pub fn set_backlog(listener: impl AsFd, backlog: i32) {
+    // It fails only for a socket that does not listen.
+    let _ = SockRef::from(&listener).listen(if backlog < 0 { BACKLOG } else { backlog });
+}
+
+/// Blocks until a listener has a connection to accept, or an error to report.
+pub fn wait_for_connection(listener: &TcpListener) {
+    while poll(&mut [PollFd::new(listener, PollFlags::IN)], None) == Err(rustix::io::Errno::INTR) {}
 }
 
 /// A nonblocking listener.
@@ -73,6 +87,12 @@ impl Listener {
         Ok(Self { socket: mio::net::TcpListener::from_std(socket.into()) })
     }
 
+    /// Takes a socket that listens already.
+    pub fn adopt(listener: TcpListener) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        Ok(Self { socket: mio::net::TcpListener::from_std(listener) })
+    }
+
     /// Returns the bound address, with its real port.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
@@ -108,6 +128,12 @@ fn lacks_ipv6(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::Unsupported)
         // "Address family not supported by protocol" has no `ErrorKind`.
         || error.raw_os_error() == Some(libc::EAFNOSUPPORT)
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
 }
 
 impl Source for Listener {

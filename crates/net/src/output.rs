@@ -105,6 +105,12 @@ impl Output {
         self.piece_bytes + self.tail.len()
     }
 
+    /// Appends a copy of the unsent bytes.
+    pub fn copy_to(&self, out: &mut Vec<u8>) {
+        self.pieces.iter().for_each(|piece| out.extend_from_slice(&piece.unsent));
+        out.extend_from_slice(&self.tail);
+    }
+
     /// Inserts shared parts at these positions of the tail, which must ascend. Parts that begin at
     /// the same address must have the same length.
     pub fn splice(&mut self, parts: impl Iterator<Item = (usize, Bytes)>, ledger: &mut Ledger) {

@@ -58,6 +58,11 @@ enum Parsed {
 }
 
 impl ReadBuffer {
+    /// Returns a buffer with bytes that another one has received. They are passed on first.
+    pub fn with(received: Vec<u8>) -> Self {
+        Self { kept: received, start: 0 }
+    }
+
     /// Returns the memory that this connection holds.
     pub fn held_bytes(&self) -> usize {
         self.kept.capacity()

@@ -7,6 +7,7 @@ use clap::ArgMatches;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_proto::Zxid;
+use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -54,6 +55,27 @@ pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
     words::status(&texts(matches, "server"), wait(matches))
+}
+
+pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
+    let read = |file: &Path| {
+        let text = std::fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
+        let wrong = |_| Failure::unexpected(format!("{} has no process id", file.display()));
+        text.trim().parse().map_err(wrong)
+    };
+    let process = match path(matches, "pid-file") {
+        Some(file) => read(file),
+        None => Ok(*matches.get_one::<u32>("pid").expect("one of them is required")),
+    };
+    let Outcome { exit_code, text } = match process {
+        Ok(process) => request_reload(process, matches.get_flag("check"), wait(matches)),
+        Err(failure) => Outcome::no_process(failure.message),
+    };
+    if exit_code != 0 {
+        return Err(Failure { exit_code, message: text });
+    }
+    say!("{text}");
+    Ok(0)
 }
 
 pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {

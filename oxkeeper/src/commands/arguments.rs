@@ -392,6 +392,25 @@ pub(super) fn initialize(command: Command) -> Command {
         .arg(switch("force", "Throw away what is there"))
 }
 
+pub(super) fn reload(command: Command) -> Command {
+    command
+        .arg(
+            option("pid", "PID", "The server's process")
+                .value_parser(value_parser!(u32).range(1..)),
+        )
+        .arg(path_option("pid-file", "FILE", "A file with that process id"))
+        .group(clap::ArgGroup::new("process").args(["pid", "pid-file"]).required(true))
+        .arg(switch("check", "Only find out whether the process can be reloaded"))
+        .arg(timeout().help("How long to wait for the result").default_value("120000"))
+        .after_help(
+            "Sends SIGUSR2, but only to a server that says that it can be reloaded, and waits for \
+             the result. Run it as root or as the server's user, in the server's container if it \
+             has one. Exit codes: 0 done; 1 the configuration or the program is broken, so do not \
+             restart; 3 only a restart can do it; 4 no such process, or no permission; 5 no \
+             result. After 1 and 3 the server goes on as it was.",
+        )
+}
+
 pub(super) fn locate(command: Command) -> Command {
     command
         .arg(

@@ -56,6 +56,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         run: Run::Parsed(actions::status),
     },
     Subcommand {
+        name: "reload",
+        about: "Let a running server take its new program and zoo.cfg, and keep its clients",
+        arguments: arguments::reload,
+        run: Run::Parsed(actions::reload),
+    },
+    Subcommand {
         name: "4lw",
         about: "Ask a server a four-letter word",
         arguments: arguments::word,

@@ -61,11 +61,14 @@ pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     recorder.add(Counter::ConnectionRejected, 1);
 }
 
+/// Returns the limits for one port.
+pub fn limits_of(config: &ServerConfig) -> Arc<ConnectionLimits> {
+    let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
+    ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize))
+}
+
 impl ClientPort {
-    pub fn new(listener: Option<Listener>, config: &ServerConfig) -> Self {
-        let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
-        let limits =
-            ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize));
+    pub fn new(listener: Option<Listener>, limits: Arc<ConnectionLimits>) -> Self {
         Self {
             listener,
             limits,
@@ -82,8 +85,17 @@ impl ClientPort {
     pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
-            ..Self::new(Some(listener), config)
+            ..Self::new(Some(listener), limits_of(config))
         }
+    }
+
+    pub fn listener(&self) -> Option<&Listener> {
+        self.listener.as_ref()
+    }
+
+    /// Changes how many connections may wait for `accept`.
+    pub fn set_backlog(&self, backlog: i32) {
+        self.listener.iter().for_each(|listener| oxkeeper_net::set_backlog(listener, backlog));
     }
 
     /// Registers the listener with the poll of its reactor.

@@ -33,6 +33,9 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
     let Some(path) = dispatcher.services.config.clients.rate_limits_file.clone() else {
         return Ok(());
     };
+    // Before the reactors run: after a reload they have clients at once.
+    let rules = Ok(dispatcher.services.config.clients.rate_limits.clone());
+    adopt(&dispatcher.reactors[0].limits.rates, &path, &rules);
     let dispatcher = dispatcher.clone();
     threads.spawn(Place::Maintenance, "RateLimits", move || run(&dispatcher, &path)).map(drop)
 }
@@ -40,7 +43,6 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
 fn run(dispatcher: &Dispatcher, path: &Path) {
     let rates = &dispatcher.reactors[0].limits.rates;
     let mut handled = Ok(dispatcher.services.config.clients.rate_limits.clone());
-    adopt(rates, path, &handled);
     let (mut last, mut reports) = (handled.clone(), Vec::new());
     while !dispatcher.services.is_stopping() {
         std::thread::park_timeout(INTERVAL);

@@ -14,12 +14,14 @@ mod outputs;
 mod reading;
 mod ready;
 mod recording;
+mod reloading;
 mod reviewing;
 mod sending;
 mod standing_in;
 mod stopwatch;
 
 pub use driving::SharedReactor;
+pub use reloading::Adopted;
 
 use crate::clients::client_port::{ClientPort, Next};
 use crate::clients::connection::{Accepted, Connection, Phase};
@@ -101,6 +103,10 @@ pub struct Reactor {
     index: usize,
     registry: Registry,
     ports: Ports,
+    /// False while a reload lets new connections wait in the backlog.
+    is_accepting: bool,
+    /// Whether a reload has brought the front to rest.
+    is_quiesced: bool,
     /// The reactor that gets the next accepted connection.
     next_reactor: usize,
     helpers: Helpers,
@@ -161,6 +167,8 @@ impl Reactor {
             index,
             registry,
             ports,
+            is_accepting: true,
+            is_quiesced: false,
             next_reactor: 0,
             helpers,
             connections: Vec::new(),
@@ -349,6 +357,10 @@ impl Reactor {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
                 ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
+                ReactorTask::Reload(step, report) => {
+                    // The reload may have given up waiting.
+                    let _ = report.send(self.take_reload_step(front, step));
+                }
                 ReactorTask::Move(address) => {
                     self.ports.plain.iter_mut().for_each(|port| port.move_to(address, now.mono_ms))
                 }

@@ -7,6 +7,7 @@ use oxkeeper_monitor::four_letter::Command;
 use oxkeeper_net::Queue;
 use oxkeeper_replica::front::LoginStep;
 use std::net::SocketAddr;
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
 /// Bound on tasks that wait for a reactor.
@@ -25,6 +26,44 @@ pub enum ReactorTask {
     },
     /// Answers a client after a step of its SASL exchange.
     Login(LoginStep),
+    /// Takes a step of a reload, and reports what is still under way.
+    Reload(ReloadStep, Sender<Unfinished>),
+}
+
+/// How far the clients of a reactor are held up for a reload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReloadStep {
+    /// No connection is accepted, and those with TLS are ended when they are idle.
+    Settle,
+    /// Nothing is read either, except for logins.
+    Quiesce,
+    /// Not at all.
+    Resume,
+}
+
+/// What a reload waits for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Unfinished {
+    pub requests: bool,
+    pub logins: bool,
+    /// Four-letter words, and the last output of other connections that are being ended.
+    pub words: bool,
+    /// Connections with TLS that are still served.
+    pub tls: bool,
+    /// How many of those this step has ended.
+    pub dismissed: usize,
+}
+
+impl Unfinished {
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            requests: self.requests || other.requests,
+            logins: self.logins || other.logins,
+            words: self.words || other.words,
+            tls: self.tls || other.tls,
+            dismissed: self.dismissed + other.dismissed,
+        }
+    }
 }
 
 /// The queue of tasks of each reactor. A new task wakes its reactor.

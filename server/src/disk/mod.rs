@@ -2,6 +2,7 @@
 //! decide what is written in which order.
 
 pub mod last_committed;
+pub mod locks;
 pub mod milestones;
 pub mod recovery;
 pub mod restore;

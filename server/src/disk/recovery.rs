@@ -1,16 +1,21 @@
 //! Recovers the state of the server from its files.
 
+use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::Replayed;
 use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::failure::Failure;
 use log::{error, info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
+use oxkeeper_ledger::{Reached, Stop};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_replica::request::Now;
-use oxkeeper_store::{Opened, RealDisk, Store};
+use oxkeeper_store::{DiskRef, Opened, Store};
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
+use oxkeeper_zab::Tail;
+use std::fs::File;
 use std::io;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -25,6 +30,10 @@ pub struct Recovered {
     pub snapshot_zxid: Option<Zxid>,
     /// The transactions behind it.
     pub replayed: Replayed,
+    /// After a reload: those that are not applied, if the tree is the one of the previous program.
+    pub tail: Option<Tail>,
+    /// Knows the locks of the store.
+    pub disk: Arc<LockingDisk>,
 }
 
 /// As [`recover`], but waits until the server before a restore has released the directory.
@@ -55,9 +64,24 @@ pub fn recover_after_restore(
 /// # Errors
 /// The files cannot be read, are damaged, or belong to a running server.
 pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
-    let begun = Instant::now();
+    recover_after_reload(config, metrics, now, &[], None)
+}
+
+/// As [`recover`], with the locks of the previous program, and only up to the transaction that it
+/// has applied last.
+///
+/// # Errors
+/// As [`recover`].
+pub fn recover_after_reload(
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+    locks: &[Arc<File>],
+    applied: Option<Milestone>,
+) -> Result<Recovered, Failure> {
+    let (begun, disk) = (Instant::now(), LockingDisk::new(locks));
     let opened = oxkeeper_ledger::open(
-        &RealDisk::shared(),
+        &(disk.clone() as DiskRef),
         &config.directories(),
         &config.open_options(),
         config.tree_options(),
@@ -66,8 +90,9 @@ pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Rec
     let recorder = metrics.recorder();
     recorder.observe(Summary::StartupSnapLoadTime, begun.elapsed().as_millis() as i64);
     let (last_zxid, needs_snapshot) = (opened.last_zxid, opened.needs_snapshot);
-    let mut recovered = load(config, opened, &recorder)?;
+    let mut recovered = load(config, (opened, disk), applied, &recorder)?;
     let tree = &mut recovered.tree;
+    let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid };
     tree.set_last_zxid(last_zxid);
     let members = config.ensemble.as_ref().map(|ensemble| (ensemble.my_id, &ensemble.config));
     prepare_tree(members, config.reconfig_enabled, tree, now);
@@ -95,7 +120,8 @@ pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Rec
 /// Builds the tree from a snapshot and the log behind it.
 fn load(
     config: &ServerConfig,
-    opened: Opened<Tree>,
+    (opened, disk): (Opened<Tree>, Arc<LockingDisk>),
+    applied: Option<Milestone>,
     recorder: &Recorder,
 ) -> Result<Recovered, Failure> {
     let begun = Instant::now();
@@ -124,14 +150,17 @@ fn load(
         replayed.txns += 1;
         replayed.bytes += payload.len() as u64;
     };
-    let is_right = oxkeeper_ledger::replay(&mut tree, &opened.log, count, report);
-    replayed.has_diverged = !is_right.map_err(|failure| Failure::unexpected(failure.reason))?;
+    let stop = applied.map(|at| Stop { at, may_have_tail: config.ensemble.is_some() });
+    let Reached { is_right, tail } =
+        oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, stop, count, report)
+            .map_err(|failure| Failure::unexpected(failure.reason))?;
+    replayed.has_diverged = !is_right;
     // As in Java, an empty database has loaded nothing.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, begun.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
     }
-    Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed })
+    Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed, tail, disk })
 }
 
 fn write_first_snapshot(

@@ -96,6 +96,10 @@ impl SnapshotRequests {
         Begun::Yes
     }
 
+    pub fn is_running(&self) -> bool {
+        self.state.is_running.load(Ordering::SeqCst)
+    }
+
     /// Lets the snapshot that is being written use more of the machine.
     pub fn hurry(&self) {
         self.state.urgency.fetch_add(1, Ordering::Relaxed);

@@ -1,10 +1,14 @@
 //! The transaction writer: it appends all waiting transactions, syncs once for all of
 //! them and has them committed. No other thread writes the log.
 
+mod pausing;
+
+pub use pausing::PausedWriter;
+
 use crate::disk::snapshots::{Begun, SnapshotRequests};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
-use crate::dispatch::log_work::{LogEntry, LogWork};
+use crate::dispatch::log_work::{Backlog, LogEntry, LogWork};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{error, info, warn};
@@ -45,6 +49,10 @@ struct SnapshotPace {
     txns_due: u64,
     bytes_due: Option<u64>,
     random: u64,
+    /// What lies between the beginning of the last snapshot and `txns`.
+    skipped: Backlog,
+    /// What lies between the last two snapshots.
+    covered: Backlog,
 }
 
 impl SnapshotPace {
@@ -83,6 +91,12 @@ pub struct Replayed {
     pub has_diverged: bool,
 }
 
+impl From<Replayed> for Backlog {
+    fn from(Replayed { txns, bytes, .. }: Replayed) -> Self {
+        Self { txns, bytes }
+    }
+}
+
 /// Records how long each entry has waited since it was queued.
 fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], now_ms: u64) {
     let waited_ms = |entry: &LogEntry| now_ms.saturating_sub(entry.queued.mono_ms) as i64;
@@ -117,15 +131,18 @@ impl TransactionWriter {
         let _ = self.ledger.log().hold_reserve();
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
-            if self.wakeup.fall_asleep(has_work) {
-                std::thread::park();
-                self.wakeup.awake();
+            // Only a pause leaves work behind.
+            if work.is_empty() {
+                if self.wakeup.fall_asleep(has_work) {
+                    std::thread::park();
+                    self.wakeup.awake();
+                }
+                dispatcher.log.take(&mut work);
             }
-            dispatcher.log.take(&mut work);
             if work.is_empty() && dispatcher.services.is_stopping() {
                 break;
             }
-            let mut bytes = 0;
+            let (mut bytes, mut pause) = (0, None);
             for work in work.drain(..) {
                 match work {
                     LogWork::Append(entry) => {
@@ -133,6 +150,7 @@ impl TransactionWriter {
                         entries.push(entry);
                     }
                     LogWork::Config(step) => self.store_config(&step),
+                    LogWork::Pause(wanted) => pause = Some(wanted),
                     LogWork::Step(step) => {
                         self.write(&mut entries, &mut pace);
                         self.step(step);
@@ -143,6 +161,9 @@ impl TransactionWriter {
             // Once for the whole batch: until then the leader may not be read if this is much.
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            }
+            if let Some(pause) = pause {
+                self.pause(&pause, &mut work, &mut pace);
             }
             if let Some(work) = self.ledger.log().prepare_for(pace.txns_left()) {
                 // If the helper is busy, the log extends its file itself, which is slower.
@@ -156,7 +177,12 @@ impl TransactionWriter {
     }
 
     fn begin_pace(&mut self) -> SnapshotPace {
-        let Replayed { txns, bytes, .. } = self.replayed;
+        let replayed = Backlog::from(self.replayed);
+        // A standalone server has begun a snapshot of them.
+        let (Backlog { txns, bytes }, covered) = match self.dispatcher.links {
+            Some(_) => (replayed, Backlog::default()),
+            None => (Backlog::default(), replayed),
+        };
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let mut pace = SnapshotPace {
             txns,
@@ -165,6 +191,8 @@ impl TransactionWriter {
             txns_due: 0,
             bytes_due: None,
             random: self.seed | 1,
+            skipped: Backlog::default(),
+            covered,
         };
         let config = &self.dispatcher.services.config;
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
@@ -376,6 +404,7 @@ impl TransactionWriter {
         let config = &self.dispatcher.services.config;
         let is_due_by_size = pace.txns <= pace.txns_due;
         pace.skipped_txns += pace.txns;
+        pace.skipped = pace.skipped + Backlog { txns: pace.txns, bytes };
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         pace.txns = 0;
         pace.bytes_at_last = self.ledger.log().total_bytes();
@@ -391,6 +420,7 @@ impl TransactionWriter {
             return;
         }
         pace.skipped_txns = 0;
+        pace.covered = std::mem::take(&mut pace.skipped);
     }
 
     /// Blocks until the log can write so many bytes, or the server stops.

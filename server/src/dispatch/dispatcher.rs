@@ -371,6 +371,12 @@ impl Dispatcher {
         has_more
     }
 
+    /// Returns whether commits wait to be applied. While the caller holds the core and the tree,
+    /// that does not change.
+    pub fn has_unapplied(&self) -> bool {
+        !self.lock_commits().commits.is_empty()
+    }
+
     /// Locks the commits that wait to be applied.
     fn lock_commits(&self) -> MutexGuard<'_, Unapplied> {
         unpoisoned(self.commits.lock())

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{ConfigStep, DiskStep};
+use std::ops::Add;
+use std::sync::mpsc::{Receiver, Sender};
 
 /// Work for the transaction writer, which keeps its order.
 pub enum LogWork {
@@ -12,6 +14,38 @@ pub enum LogWork {
     Step(DiskStep),
     /// Stores a configuration before the transactions behind it are durable.
     Config(ConfigStep),
+    /// Makes the writer wait, for a reload.
+    Pause(Box<Pause>),
+}
+
+impl LogWork {
+    pub fn entry(&self) -> Option<&LogEntry> {
+        if let Self::Append(entry) = self { Some(entry) } else { None }
+    }
+}
+
+/// The writer's ends of its channels with a reload.
+pub struct Pause {
+    pub paused: Sender<Backlog>,
+    /// A message has the log closed. The writer goes on when the sender is dropped.
+    pub orders: Receiver<()>,
+    /// Whether the log has been closed.
+    pub closed: Sender<bool>,
+}
+
+/// Transactions that no finished snapshot contains.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backlog {
+    pub txns: u64,
+    pub bytes: u64,
+}
+
+impl Add for Backlog {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { txns: self.txns + other.txns, bytes: self.bytes + other.bytes }
+    }
 }
 
 /// A transaction to be appended.

@@ -48,6 +48,7 @@ pub struct Services {
     pub is_announced: AtomicBool,
     serving_since_ms: AtomicU64,
     is_leaving: AtomicBool,
+    holds_reading: AtomicBool,
 }
 
 impl Services {
@@ -79,6 +80,7 @@ impl Services {
             is_announced: AtomicBool::new(false),
             serving_since_ms: AtomicU64::new(now_ms),
             is_leaving: AtomicBool::new(false),
+            holds_reading: AtomicBool::new(false),
             config,
             schemes,
             metrics,
@@ -97,7 +99,17 @@ impl Services {
     /// Lets the reactors read no more requests, and end each connection whose requests are
     /// answered. The server stops soon.
     pub fn leave(&self) {
+        self.hold_reading(true);
         self.is_leaving.store(true, Ordering::SeqCst);
+    }
+
+    /// Lets the reactors read no more requests, or read them again.
+    pub fn hold_reading(&self, is_held: bool) {
+        self.holds_reading.store(is_held, Ordering::SeqCst);
+    }
+
+    pub fn holds_reading(&self) -> bool {
+        self.holds_reading.load(Ordering::Relaxed)
     }
 
     pub fn is_leaving(&self) -> bool {

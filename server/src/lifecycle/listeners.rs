@@ -1,37 +1,47 @@
 //! Binds the ports for clients.
 
+use crate::clients::client_port::limits_of;
+use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
 use crate::system::failure::Failure;
 use log::info;
 use oxkeeper_config::ServerConfig;
-use oxkeeper_net::Listener;
+use oxkeeper_net::{ConnectionLimits, Listener};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// The ports for clients.
 pub struct Listeners {
     pub plain: Option<Listener>,
     /// Takes TLS alone.
     pub secure: Option<Listener>,
+    /// Those of the plain port.
+    pub limits: Arc<ConnectionLimits>,
+}
+
+pub fn has_plain_port(config: &ServerConfig) -> bool {
+    let has_none = config.security.is_secure_only
+        || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
+    config.clients.client_port != 0 || !has_none
 }
 
 impl Listeners {
-    /// Binds the ports that the configuration has. A member may have none.
-    pub fn bind(config: &ServerConfig) -> Result<Self, Failure> {
-        let has_none = config.security.is_secure_only
-            || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.takes_clients);
-        let plain = if config.clients.client_port == 0 && has_none {
+    /// Binds the ports that the configuration has, unless they are inherited. A member may have
+    /// none.
+    pub fn bind(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
+        let plain = if !has_plain_port(config) {
             None
         } else {
             let shown = match config.clients.client_port_address {
                 Some(_) => config.client_address().to_string(),
                 None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),
             };
-            Some(bind(config, config.client_address(), &shown, "clientPort")?)
+            Some(bind(config, sockets, config.client_address(), &shown, CLIENTS)?)
         };
         let secure = config.security.secure_client_address;
         let secure = secure
-            .map(|address| bind(config, address, &address.to_string(), "secureClientPort"))
+            .map(|address| bind(config, sockets, address, &address.to_string(), SECURE_CLIENTS))
             .transpose()?;
-        Ok(Self { plain, secure })
+        Ok(Self { plain, secure, limits: limits_of(config) })
     }
 
     pub fn ready_message(&self, is_member: bool) -> String {
@@ -55,10 +65,14 @@ pub fn port_of(listener: Option<&Listener>) -> Option<u16> {
 /// Binds a port for clients. `option` has its number.
 fn bind(
     config: &ServerConfig,
+    sockets: &mut Sockets,
     address: SocketAddr,
     shown: &str,
     option: &str,
 ) -> Result<Listener, Failure> {
+    if let Some(inherited) = sockets.take(option) {
+        return Listener::adopt(inherited).map_err(Failure::of("an inherited port"));
+    }
     info!("binding to port {shown}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
         let remedy = match error.kind() {

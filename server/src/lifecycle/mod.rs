@@ -1,8 +1,9 @@
 //! From the start of the process to its end: opening the files and ports, starting the threads,
-//! signals, and the stop.
+//! signals, reloads, and the stop.
 
 mod listeners;
 mod maintenance;
+pub mod reload;
 mod server;
 mod signals;
 mod thread_dump;
@@ -10,4 +11,3 @@ mod threads;
 mod trimming;
 
 pub use server::serve;
-pub use thread_dump::answer_sigquit;

@@ -1,9 +1,11 @@
 //! The life cycle of the server: [`Opened::open`] recovers the files and binds the port,
 //! [`Opened::start`] starts the threads, [`Server::wait`] waits for a signal, and [`Server::stop`]
-//! ends the threads so that no acknowledged write is lost.
+//! ends the threads so that no acknowledged write is lost. After a reload ([`super::reload`]) the
+//! first two also take over what the previous program has left.
 
 use crate::clients::tasks::{self, Tasks};
 use crate::disk::last_committed;
+use crate::disk::locks::LockingDisk;
 use crate::disk::recovery::{self, Recovered};
 use crate::disk::restore::{self, RestoreRequest};
 use crate::disk::snapshots::SnapshotRequests;
@@ -14,14 +16,16 @@ use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
 use crate::lifecycle::listeners::{Listeners, port_of};
-use crate::lifecycle::signals;
+use crate::lifecycle::reload::{End, Heritage, Load, Orders, Reloader, Running, Speed, Taken};
 use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
 use crate::operator::admin::{AdminServer, Attached};
 use crate::operator::metrics_server::MetricsServer;
 use crate::operator::on_call::OnCall;
+use crate::operator::ports::Sockets;
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
+use crate::sasl::LoginBook;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -41,9 +45,9 @@ use oxkeeper_replica::core::Core;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{Damaged, Store};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Durable, Peer};
+use oxkeeper_zab::{Durable, Peer, Tail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use signal_hook::iterator::Signals;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
@@ -52,7 +56,11 @@ use std::time::Instant;
 ///
 /// # Errors
 /// The server cannot start, or has to end.
-pub fn serve(config: ServerConfig) -> Result<(), Failure> {
+pub fn serve(
+    config: ServerConfig,
+    reloader: Reloader,
+    heritage: Option<Heritage>,
+) -> Result<(), Failure> {
     let audit = AuditLog::open(&config.operator)
         .map_err(Failure::of("the audit log cannot be opened"))?
         .map(Arc::new);
@@ -62,16 +70,29 @@ pub fn serve(config: ServerConfig) -> Result<(), Failure> {
     {
         dynamic::back_up(config_file);
     }
-    let outcome = run(config, audit.as_ref());
+    let process = Process { reloader, heritage, sockets: Sockets::default() };
+    let outcome = run(config, audit.as_ref(), process);
     if let (Err(_), Some(audit)) = (&outcome, &audit) {
         audit.started(false);
     }
     outcome
 }
 
-fn run(config: ServerConfig, audit: Option<&Arc<AuditLog>>) -> Result<(), Failure> {
+/// What outlasts a server that a restored snapshot replaces.
+struct Process {
+    reloader: Reloader,
+    /// For the first server, after a reload.
+    heritage: Option<Heritage>,
+    sockets: Sockets,
+}
+
+fn run(
+    config: ServerConfig,
+    audit: Option<&Arc<AuditLog>>,
+    process: Process,
+) -> Result<(), Failure> {
     let missing = config.missing_directories();
-    let outcome = run_in_directories(config, audit);
+    let outcome = run_in_directories(config, audit, process);
     if outcome.is_err() {
         // A start that fails, for instance since a port is taken, leaves no empty directories.
         // Others stay.
@@ -83,22 +104,27 @@ fn run(config: ServerConfig, audit: Option<&Arc<AuditLog>>) -> Result<(), Failur
 fn run_in_directories(
     mut config: ServerConfig,
     audit: Option<&Arc<AuditLog>>,
+    mut process: Process,
 ) -> Result<(), Failure> {
+    if let Some(heritage) = &mut process.heritage {
+        process.sockets.inherited = heritage.take_ports(&config);
+    }
     config
         .prepare_directories()
         .map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
     let security = LinkSecurity::open(&config)?;
-    let operators = OperatorPorts::open(&config)?;
+    let operators = OperatorPorts::open(&config, &mut process.sockets)?;
     let client_tls = open_client_tls(&config)?;
     let mut restored: Option<Restored> = None;
     loop {
-        let opened = Opened::open(config.clone(), audit.cloned(), restored.is_some())?;
+        let opened =
+            Opened::open(config.clone(), audit.cloned(), restored.is_some(), &mut process)?;
         let mut server = opened.start(&operators, security.clone(), client_tls.as_ref())?;
         match restored.take() {
             Some(restored) => restored.notifier.release(),
             None => audit.iter().for_each(|audit| audit.started(true)),
         }
-        let end = server.wait();
+        let end = server.wait(&process.reloader);
         let Some(next) = server.stop(end, &operators)? else { return Ok(()) };
         config.clients.client_port = next.client_port;
         if let (Some(address), Some(port)) =
@@ -122,12 +148,13 @@ fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, F
 struct OperatorPorts {
     metrics: Option<Arc<MetricsServer>>,
     admin: Option<Arc<AdminServer>>,
+    sockets: Vec<(&'static str, Arc<TcpListener>)>,
 }
 
 impl OperatorPorts {
-    fn open(config: &ServerConfig) -> Result<Self, Failure> {
-        let metrics = MetricsServer::start(config)?;
-        let admin = match AdminServer::start(config) {
+    fn open(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
+        let metrics = MetricsServer::start(config, sockets)?;
+        let admin = match AdminServer::start(config, sockets) {
             // As in Java, a member runs without its AdminServer if need be.
             Err(failure) if config.ensemble.is_some() => {
                 warn!("{}", failure.message);
@@ -135,7 +162,7 @@ impl OperatorPorts {
             }
             started => started?,
         };
-        Ok(Self { metrics, admin })
+        Ok(Self { metrics, admin, sockets: std::mem::take(&mut sockets.http) })
     }
 
     fn attach(
@@ -174,7 +201,7 @@ impl OperatorPorts {
 struct Opened {
     begun: Instant,
     now: Now,
-    signals: Signals,
+    orders: Orders,
     services: Arc<Services>,
     listeners: Listeners,
     core: Core,
@@ -182,6 +209,11 @@ struct Opened {
     ledger: Ledger,
     snapshot_zxid: Option<Zxid>,
     replayed: Replayed,
+    /// With the transactions that are logged and not applied.
+    heritage: Option<(Heritage, Option<Tail>)>,
+    locks: Arc<LockingDisk>,
+    book: Arc<LoginBook>,
+    speed: Speed,
 }
 
 impl Opened {
@@ -189,9 +221,10 @@ impl Opened {
         mut config: ServerConfig,
         audit: Option<Arc<AuditLog>>,
         is_restored: bool,
+        process: &mut Process,
     ) -> Result<Self, Failure> {
         let begun = Instant::now();
-        let signals = signals::catch()?;
+        let orders = process.reloader.orders()?;
         raise_file_limit();
         log_options(&config);
         let now = clock::now();
@@ -200,19 +233,32 @@ impl Opened {
             now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
         );
         let metrics = Metrics::new();
-        let schemes = Schemes::new(&sasl::scheme_options(&config, &metrics)?).map_err(|error| {
-            Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
+        let (scheme_options, book) = sasl::scheme_options_with_book(&config, &metrics)?;
+        let schemes = Schemes::new(&scheme_options).map_err(|error| Failure {
+            exit_code: EXIT_INVALID_INVOCATION,
+            message: error.to_string(),
         })?;
         let schemes = Arc::new(schemes);
-        let listeners = Listeners::bind(&config)?;
+        let listeners = Listeners::bind(&config, &mut process.sockets)?;
+        let mut heritage = process.heritage.take();
+        heritage.iter_mut().for_each(|it| it.judge(&config, (&schemes, &book), &listeners));
         if matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }) {
             metrics.keep_all_distributions();
         }
         if config.ensemble.is_some() {
             metrics.join_ensemble();
         }
-        let recover = if is_restored { recovery::recover_after_restore } else { recovery::recover };
-        let Recovered { store, tree, snapshot_zxid, replayed } = recover(&config, &metrics, now)?;
+        let recover = || match &heritage {
+            Some(it) => {
+                recovery::recover_after_reload(&config, &metrics, now, it.locks(), it.applied())
+            }
+            None if is_restored => recovery::recover_after_restore(&config, &metrics, now),
+            None => recovery::recover(&config, &metrics, now),
+        };
+        let (recovered, speed) = Speed::of(recover, |it| Load::of(&it.tree, it.replayed.into()))?;
+        let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks } = recovered;
+        // Timers count from here: loading may have taken longer than any of them.
+        let now = clock::now();
         let peer = open_peer(&mut config, &store, &tree, replayed, now)?;
         let store = Arc::new(Mutex::new(store));
         let ledger = Ledger::new(
@@ -244,7 +290,7 @@ impl Opened {
         Ok(Self {
             begun,
             now,
-            signals,
+            orders,
             services: Arc::new(services),
             listeners,
             core,
@@ -252,6 +298,10 @@ impl Opened {
             ledger,
             snapshot_zxid,
             replayed,
+            heritage: heritage.map(|heritage| (heritage, tail)),
+            locks,
+            book,
+            speed,
         })
     }
 
@@ -264,14 +314,18 @@ impl Opened {
         let Self {
             begun,
             now,
-            signals,
+            orders,
             services,
             listeners,
-            core,
+            mut core,
             tree,
             ledger,
             snapshot_zxid,
             replayed,
+            heritage,
+            locks,
+            book,
+            speed,
         } = self;
         let ready = listeners.ready_message(services.config.ensemble.is_some());
         let is_snapshot_old = snapshot_zxid != Some(tree.last_zxid());
@@ -281,6 +335,9 @@ impl Opened {
                 unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease())
             });
         }
+        let (adopted, taken) = heritage
+            .map(|(heritage, tail)| heritage.adopt(&services, (&tree, tail), &mut core, &reactors))
+            .unzip();
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
         let (to_log, receiver) = mpsc::sync_channel::<TransactionWriter>(1);
@@ -313,8 +370,7 @@ impl Opened {
             snapshots: snapshots.clone(),
             zeros,
             seed: now.wall_ms as u64,
-            // A standalone server takes a snapshot below.
-            replayed: if dispatcher.links.is_some() { replayed } else { Replayed::default() },
+            replayed,
             dynamic_files: services.config.dynamic_files(),
         };
         to_log.send(writer).map_err(|_| Failure::unexpected("the transaction writer is gone"))?;
@@ -323,11 +379,22 @@ impl Opened {
         if is_snapshot_old && dispatcher.links.is_none() {
             snapshots.begin(&dispatcher);
         }
-        let restore = Arc::new(RestoreRequest::new(signals.handle()));
+        let restore = Arc::new(RestoreRequest::new(orders.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
         let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
-        operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call);
-        start_reactors(&mut threads, &dispatcher, &tasks, polls, listeners, client_tls)?;
+        operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
+        if taken.is_some() {
+            // The fronts have to know what is served before they read what was carried over.
+            dispatcher.handle(clock::now(), []);
+        }
+        let reactors = start_reactors(
+            &mut threads,
+            &dispatcher,
+            &tasks,
+            (polls, adopted),
+            listeners,
+            client_tls,
+        )?;
         if let Some(sockets) = sockets {
             start_peers(&mut threads, &dispatcher, sockets)?;
         }
@@ -337,25 +404,22 @@ impl Opened {
             dispatcher.reactors.len()
         );
         let notifier = notify(&dispatcher, &ready);
-        Ok(Server { dispatcher, threads, signals, restore, notifier })
+        let http_ports = operators.sockets.clone();
+        let running =
+            Running { dispatcher, tasks, reactors, on_call, http_ports, locks, book, speed };
+        Ok(Server { running, taken, threads, orders, restore, notifier })
     }
 }
 
 /// A server whose threads run.
 struct Server {
-    dispatcher: Arc<Dispatcher>,
+    running: Running,
+    /// The rest of the reload that has started this server.
+    taken: Option<Taken>,
     threads: ThreadGroup,
-    signals: Signals,
+    orders: Orders,
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
-}
-
-/// Why a server ends.
-#[derive(Clone, Copy)]
-enum End {
-    Signal(i32),
-    /// A staged snapshot replaces its history.
-    Restore,
 }
 
 /// What the next server takes over from one that a restored snapshot has replaced.
@@ -367,13 +431,22 @@ struct Restored {
 }
 
 impl Server {
-    fn wait(&mut self) -> End {
-        self.signals.forever().next().map_or(End::Restore, End::Signal)
+    /// Returns why the server has to end. After a successful reload it does not return.
+    fn wait(&mut self, reloader: &Reloader) -> End {
+        if let Some(taken) = self.taken.take() {
+            taken.finish(&self.running, &mut self.orders);
+        }
+        loop {
+            match self.orders.wait() {
+                Some(end) => return end,
+                None => reloader.reload(&self.running, &mut self.orders),
+            }
+        }
     }
 
     /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
     fn stop(self, end: End, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
-        let Self { dispatcher, threads, restore, notifier, .. } = self;
+        let Self { running: Running { dispatcher, .. }, threads, restore, notifier, .. } = self;
         let services = &dispatcher.services;
         let notifier = match end {
             End::Signal(signal) => {

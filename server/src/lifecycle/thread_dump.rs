@@ -50,6 +50,9 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Watchdog", "tells systemd that the server is alive"),
     ("admin", "serves the AdminServer's pages"),
     ("metrics", "serves metrics to Prometheus"),
+    ("Signals", "receives signals"),
+    ("ReloadCallers", "answers `oxkeeper reload`"),
+    ("Deadlines", "closes connections for which a reload takes too long"),
     ("Signal Dispatch", "writes this"),
 ];
 

@@ -3,7 +3,7 @@
 use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
 use crate::clients::logins;
-use crate::clients::reactor::{Helpers, Ports, Reactor, SharedReactor};
+use crate::clients::reactor::{Adopted, Helpers, Ports, Reactor, SharedReactor};
 use crate::clients::tasks::Tasks;
 use crate::disk::milestones;
 use crate::disk::session_notes::{self, NoteTaker};
@@ -16,6 +16,7 @@ use crate::lifecycle::maintenance::Maintenance;
 use crate::operator::four_letter::FourLetterWords;
 use crate::operator::limits;
 use crate::peers::{PeerSockets, Peers};
+use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
@@ -24,7 +25,7 @@ use oxkeeper_kernel::huge_pages;
 use oxkeeper_net::mio::Poll;
 use oxkeeper_replica::front::FrontOptions;
 use oxkeeper_replica::request::Now;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 
 /// Makes the handle and the poll of each reactor.
 pub fn open_reactors(
@@ -114,15 +115,16 @@ fn start_session_notes(
     threads.spawn_until(Place::Milestones, "SessionNotes", move || queue.close(), run).map(drop)
 }
 
-/// Starts the threads that serve clients.
+/// Starts the threads that serve clients. After a reload, `adopted` has the connections of each
+/// reactor.
 pub fn start_reactors(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     tasks: &Tasks,
-    polls: Vec<Poll>,
+    (polls, mut adopted): (Vec<Poll>, Option<Vec<Vec<Adopted>>>),
     listeners: Listeners,
     client_tls: Option<&Arc<tls::Context>>,
-) -> Result<(), Failure> {
+) -> Result<Vec<Weak<SharedReactor>>, Failure> {
     let (questions, asked) = mpsc::channel();
     let words = FourLetterWords::new(dispatcher.clone(), tasks.clone());
     threads.spawn(Place::FourLetterWords, "CommandThread", move || words.run(&asked))?;
@@ -144,19 +146,26 @@ pub fn start_reactors(
     let handshakes =
         helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
     let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
-    let mut ports = Ports { plain: Some(ClientPort::new(listeners.plain, config)), secure };
+    let mut ports =
+        Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
     // All reactors are open before the first one runs, so that a failure leaves none serving.
     let mut reactors = Vec::new();
     for (index, poll) in polls.into_iter().enumerate() {
         let ports = std::mem::take(&mut ports);
         let reactor = Reactor::open(dispatcher, tasks, index, &poll, ports, helpers.clone());
-        reactors.push((SharedReactor::new(reactor.map_err(Failure::of("epoll"))?), poll));
+        let mut reactor = reactor.map_err(Failure::of("epoll"))?;
+        if let Some(adopted) = &mut adopted {
+            let mut front = unpoisoned(dispatcher.reactors[index].front.lock());
+            reactor.adopt(clock::now(), &mut front, std::mem::take(&mut adopted[index]));
+        }
+        reactors.push((SharedReactor::new(reactor), poll));
     }
+    let running = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
     for (number, (reactor, poll)) in (1..).zip(reactors) {
         let name = format!("NIOWorkerThread-{number}");
         threads.spawn(Place::Reactors, &name, move || reactor.drive(poll))?;
     }
-    Ok(())
+    Ok(running)
 }
 
 pub fn start_peers(

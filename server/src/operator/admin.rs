@@ -22,6 +22,7 @@ use crate::operator::https;
 use crate::operator::limits::Audience;
 use crate::operator::on_call::gate::Gate;
 use crate::operator::on_call::{self, OnCall, Operator, Order};
+use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -90,7 +91,10 @@ impl AdminServer {
     ///
     /// # Errors
     /// The port cannot be bound. As in Java, the exit code is 4.
-    pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
+    pub fn start(
+        config: &ServerConfig,
+        sockets: &mut Sockets,
+    ) -> Result<Option<Arc<Self>>, Failure> {
         let Some(admin) = &config.operator.admin else { return Ok(None) };
         let tls = https::of_admin_server(config, admin)?;
         let outcome = match config.ensemble {
@@ -108,7 +112,7 @@ impl AdminServer {
                 config.port, config.command_url
             ),
         };
-        let listener = http::bind(config.address, config.port).map_err(refuse)?;
+        let listener = sockets.for_http(ADMIN, config.address, config.port).map_err(refuse)?;
         let port = listener.local_addr().map_err(refuse)?.port();
         // Java takes the number for microseconds in the command snapshot, and for milliseconds in
         // restore.

@@ -2,6 +2,7 @@
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::https;
+use crate::operator::ports::{METRICS, SECURE_METRICS, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
 use crate::tls::PortMode;
@@ -30,7 +31,10 @@ impl MetricsServer {
     ///
     /// # Errors
     /// A port cannot be bound, or its certificates cannot be used.
-    pub fn start(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
+    pub fn start(
+        config: &ServerConfig,
+        sockets: &mut Sockets,
+    ) -> Result<Option<Arc<Self>>, Failure> {
         let MetricsProvider::Prometheus { address, port, process_info } = config.operator.metrics
         else {
             return Ok(None);
@@ -40,11 +44,12 @@ impl MetricsServer {
         let is_shared =
             secured.is_some_and(|secured| !secured.is_only_port && secured.port == port);
         if secured.is_none_or(|secured| !secured.is_only_port) && !is_shared {
-            server.listen(address, port, None)?;
+            server.listen(sockets, address, port, None)?;
         }
         if let Some(secured) = secured {
             let mode = if is_shared { PortMode::Either } else { PortMode::Tls };
             server.listen(
+                sockets,
                 address,
                 secured.port,
                 Some(https::of_metrics(config, secured, mode)?),
@@ -55,22 +60,23 @@ impl MetricsServer {
 
     fn listen(
         self: &Arc<Self>,
+        sockets: &mut Sockets,
         address: Option<IpAddr>,
         port: u16,
         tls: Option<TlsPort>,
     ) -> Result<(), Failure> {
         let shown = address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
         let (scheme, option) =
-            if tls.is_some() { ("HTTPS", "httpsPort") } else { ("HTTP", "httpPort") };
+            if tls.is_some() { ("HTTPS", SECURE_METRICS) } else { ("HTTP", METRICS) };
         let refuse = |error: io::Error| Failure {
             exit_code: EXIT_METRICS,
             message: format!(
                 "Cannot boot MetricsProvider \
                  org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, \
-                 port {port}: {error} (metricsProvider.{option} sets another port)"
+                 port {port}: {error} ({option} sets another port)"
             ),
         };
-        let listener = http::bind(address, port).map_err(refuse)?;
+        let listener = sockets.for_http(option, address, port).map_err(refuse)?;
         let bound = listener.local_addr().map_err(refuse)?.port();
         let handler: Arc<dyn Handler> = self.clone();
         std::thread::Builder::new()

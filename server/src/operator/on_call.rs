@@ -29,7 +29,7 @@ use crate::clients::tasks::Tasks;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::views::Views;
 use crate::peers::PeerSockets;
-use crate::peers::questions::Members;
+use crate::peers::questions::{Members, Missing};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
@@ -127,6 +127,26 @@ impl OnCall {
             run,
         )?;
         Ok(sender)
+    }
+
+    /// Returns whether there are other voters, and those that run are no quorum without this one.
+    pub fn does_quorum_need_me(&self) -> bool {
+        let Some(members) = &self.members else { return false };
+        let (me, quorum) = {
+            let core = self.dispatcher.core();
+            (core.peer().me(), core.peer().config().quorum())
+        };
+        let others: Vec<_> = quorum.voters().iter().copied().filter(|sid| *sid != me).collect();
+        if others.is_empty() || !quorum.is_voter(me) {
+            return false;
+        }
+        // Any question will do. A member that runs ZooKeeper is silent, but can be reached.
+        let answers = members.ask(&others, "{}".into(), || self.is_stopping());
+        let runs = |sid| {
+            let mut answers = others.iter().zip(&answers);
+            answers.any(|(other, answer)| *other == sid && *answer != Err(Missing::Unreachable))
+        };
+        !quorum.is_reached(runs)
     }
 
     fn is_stopping(&self) -> bool {

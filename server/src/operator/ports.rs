@@ -1,9 +1,53 @@
-//! Finds out how each port of the running server is protected.
+//! The ports of the running server: their sockets, and how each is protected.
 
 use crate::dispatch::services::Services;
 use crate::tls::{self, ClientAuth, Family};
 use oxkeeper_config::MetricsProvider;
+use oxkeeper_monitor::admin::http;
 use oxkeeper_monitor::health::{Port, PortTls};
+use std::io;
+use std::net::{IpAddr, TcpListener};
+use std::sync::Arc;
+
+/// The options that name ports. A reload hands each listening socket over under its option.
+pub const CLIENTS: &str = "clientPort";
+pub const SECURE_CLIENTS: &str = "secureClientPort";
+pub const ADMIN: &str = "admin.serverPort";
+pub const METRICS: &str = "metricsProvider.httpPort";
+pub const SECURE_METRICS: &str = "metricsProvider.httpsPort";
+
+/// Listening sockets, by option.
+#[derive(Default)]
+pub struct Sockets {
+    /// Those from before a reload, until they are taken.
+    pub inherited: Vec<(&'static str, TcpListener)>,
+    /// Those that serve HTTP.
+    pub http: Vec<(&'static str, Arc<TcpListener>)>,
+}
+
+impl Sockets {
+    pub fn take(&mut self, option: &str) -> Option<TcpListener> {
+        let at = self.inherited.iter().position(|(name, _)| *name == option)?;
+        Some(self.inherited.swap_remove(at).1)
+    }
+
+    /// Returns the inherited socket of a port for HTTP, or binds a new one.
+    ///
+    /// # Errors
+    /// Those of [`http::bind`].
+    pub fn for_http(
+        &mut self,
+        option: &'static str,
+        address: Option<IpAddr>,
+        port: u16,
+    ) -> io::Result<Arc<TcpListener>> {
+        let listener = Arc::new(self.take(option).map_or_else(|| http::bind(address, port), Ok)?);
+        // It may have been a port for clients.
+        listener.set_nonblocking(false)?;
+        self.http.push((option, listener.clone()));
+        Ok(listener)
+    }
+}
 
 pub fn list(services: &Services) -> Vec<Port> {
     let config = &services.config;

@@ -6,6 +6,7 @@
 //! request has `HEAD_TIME` in all, and bodies and answers have a minimum rate. If the system has no
 //! thread for us, the accepting thread answers requests itself, so that health checks still work.
 
+pub mod pause;
 mod places;
 mod wire;
 
@@ -13,11 +14,12 @@ pub use wire::Body;
 
 use crate::seldom::Seldom;
 use oxkeeper_net::DescriptorSupply;
+use pause::Busy;
 use places::{Place, Places, Urgency};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 use wire::{Wire, converse, reason};
 
@@ -185,6 +187,8 @@ pub fn serve(
     let places = Arc::new(Places::default());
     let (no_connection, no_thread) = (Seldom::new(), Seldom::new());
     loop {
+        oxkeeper_net::wait_for_connection(listener);
+        let busy = Busy::after_pause();
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
             Err(error) => {
@@ -205,6 +209,7 @@ pub fn serve(
             place,
             handler: handler.clone(),
             tls: tls.cloned(),
+            first_request: Mutex::new(Some(busy)),
         });
         let of_thread = connection.clone();
         let spawned = std::thread::Builder::new()
@@ -230,6 +235,8 @@ struct Connection {
     place: Place,
     handler: Arc<dyn Handler>,
     tls: Option<TlsPort>,
+    /// Counts from the accept on, since the request may not have arrived yet.
+    first_request: Mutex<Option<Busy>>,
 }
 
 impl Connection {
@@ -255,8 +262,8 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::RwLock;
     use std::sync::mpsc::{self, Sender};
-    use std::sync::{Mutex, RwLock};
 
     /// Reports each request that it gets. `/stuck` waits as long as the test holds `lock`.
     struct Pages {

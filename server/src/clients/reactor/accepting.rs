@@ -5,7 +5,8 @@ use super::*;
 impl Reactor {
     /// Accepts new connections and distributes them among the reactors.
     pub(super) fn accept(&mut self, now: Now, front: &mut Front) {
-        if !self.ports.plain.as_mut().is_some_and(|port| port.is_accept_due(now.mono_ms)) {
+        let is_due = self.ports.plain.as_mut().is_some_and(|port| port.is_accept_due(now.mono_ms));
+        if !is_due || !self.is_accepting {
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {
@@ -42,7 +43,7 @@ impl Reactor {
         else {
             return;
         };
-        if !port.is_accept_due(now.mono_ms) {
+        if !port.is_accept_due(now.mono_ms) || !self.is_accepting {
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {
@@ -63,12 +64,23 @@ impl Reactor {
         if accepted.is_by_secure_port {
             front.note_secure_port(slot);
         }
+        self.install(now, front, slot, accepted);
+    }
+
+    /// Begins to poll and to read a connection that has a slot in the front.
+    pub(super) fn install(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        slot: u32,
+        mut accepted: Accepted,
+    ) -> Option<&mut Connection> {
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest)
         {
             warn!("The connection from {} cannot be polled: {error}", JavaAddress(accepted.peer));
             front.closed(slot);
-            return;
+            return None;
         }
         let connection = Box::new(Connection::new(accepted, self.next_serial, now.mono_ms));
         self.next_serial += 1;
@@ -86,5 +98,6 @@ impl Reactor {
             now.mono_ms + u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms),
             connection.id(slot),
         );
+        Some(connection)
     }
 }

@@ -12,14 +12,14 @@ use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_replica::request::Now;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// A reactor that other threads can reach through its [`ReactorHandle`]. Aligned so that it shares
 /// no cache line with another one.
 #[repr(align(128))]
 pub struct SharedReactor {
-    /// Locked in each turn; other threads only try to lock it.
+    /// Locked in each turn; other threads only try to lock it, except for a reload.
     reactor: Mutex<Reactor>,
     tasks: Arc<Queue<ReactorTask>>,
     dispatcher: Arc<Dispatcher>,
@@ -36,6 +36,11 @@ impl SharedReactor {
         });
         shared.dispatcher.reactors[shared.index].connect(Arc::<Self>::downgrade(&shared));
         shared
+    }
+
+    /// Locks the reactor's thread out. A busy one may keep the caller waiting for many turns.
+    pub fn lock(&self) -> MutexGuard<'_, Reactor> {
+        unpoisoned(self.reactor.lock())
     }
 
     /// Polls the reactor's connections and takes its turns, until the server stops.

@@ -132,7 +132,9 @@ impl Reactor {
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
         let is_paused = connection.is_paused || front.is_paused(slot);
-        let is_held_back = is_full || is_paused || self.services.is_leaving();
+        let is_held_back = is_full
+            || is_paused
+            || (self.services.holds_reading() && !self.lets_finish(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }

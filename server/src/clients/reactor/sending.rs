@@ -29,9 +29,7 @@ impl Reactor {
             self.dismiss_answered(front);
         }
         // First the audit log: no client learns of a change that is not in it.
-        if let (Some(audit), Some(auditor)) = (&self.services.audit, &mut front.audit) {
-            auditor.lines.drain(..).for_each(|line| audit.change(&line));
-        }
+        self.write_audit_lines(front);
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         while let Some(slot) = self.outputs.closes.pop() {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
@@ -55,6 +53,13 @@ impl Reactor {
             if self.find(oldest).is_some() {
                 self.close(front, oldest.slot);
             }
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn write_audit_lines(&self, front: &mut Front) {
+        if let (Some(audit), Some(auditor)) = (&self.services.audit, &mut front.audit) {
+            auditor.lines.drain(..).for_each(|line| audit.change(&line));
         }
     }
 

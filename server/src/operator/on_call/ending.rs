@@ -7,7 +7,7 @@
 //! of the leader, which may run ZooKeeper.
 //!
 //! Nothing of this is stored. If the member that took the order stops, the bars lapse and the
-//! session goes on.
+//! session goes on. Only a reload carries bars and endings over.
 
 use super::own::identity_texts;
 use super::survey::{Answer, Survey};
@@ -286,6 +286,28 @@ impl OnCall {
         answer.told["error"].as_str().map_or(Ok(()), |error| Err(error.to_owned()))?;
         self.note_end(session, by);
         Ok(())
+    }
+
+    /// Describes the pending endings for the next program of this process.
+    pub fn describe_endings(&self) -> Value {
+        let describe = |(session, ending): (&SessionId, &Ending)| {
+            let Ending { notice, by, give_up_ms } = ending;
+            let Notice { timeout_ms, since_ms, has_returned, is_whole } = notice;
+            json!([session.0, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole])
+        };
+        unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
+    }
+
+    /// Goes on with the endings of the previous program, unless they are switched off now.
+    pub fn resume_endings(&self, described: &Value) {
+        let Some(thread) = self.endings.thread.get() else { return };
+        let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
+        for (session, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole) in endings {
+            let notice = Notice { timeout_ms, since_ms, has_returned, is_whole };
+            let ending = Ending { notice, by, give_up_ms };
+            unpoisoned(self.endings.pending.lock()).insert(SessionId(session), ending);
+        }
+        thread.unpark();
     }
 
     fn note_end(&self, session: SessionId, by: &str) {

@@ -1,5 +1,6 @@
 //! The bytes of one connection: heads, bodies and answers, each within its deadline.
 
+use super::pause::{self, Busy};
 use super::*;
 
 /// A socket with the bytes that have been read and not used yet.
@@ -128,6 +129,7 @@ pub(super) fn converse(
 ) -> io::Result<()> {
     let Connection { peer, place, handler, .. } = connection;
     wire.stream.set_nodelay(true)?;
+    let mut busy = connection.first_request.lock().ok().and_then(|mut first| first.take());
     for left in (0..most_requests).rev() {
         place.begin_request();
         if wire.buffer.is_empty() {
@@ -138,6 +140,7 @@ pub(super) fn converse(
                 Err(error) => return Err(error),
             }
         }
+        busy.get_or_insert_with(Busy::begin);
         let head_time = if most_requests == 1 { wire.idle_time } else { HEAD_TIME };
         let head = match read_head(wire, *peer, Instant::now() + head_time) {
             Ok(head) => head,
@@ -167,8 +170,9 @@ pub(super) fn converse(
         body.urgency = None;
         place.pause();
         // The answer does not wait for a body that the handler has not needed.
-        let keep_alive = head.keep_alive && left > 0 && body.may_be_drained();
+        let keep_alive = head.keep_alive && left > 0 && body.may_be_drained() && !pause::is_on();
         answer(body.wire, response, is_head, keep_alive)?;
+        busy = None;
         if !keep_alive || !body.drain() {
             return hang_up(wire);
         }

@@ -1,0 +1,67 @@
+//! Lets all ports for HTTP of this process come to rest, for a reload. New connections wait in the
+//! backlog meanwhile, and open ones are closed behind their next answer.
+
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+
+struct Traffic {
+    is_paused: bool,
+    /// Requests that are under way.
+    requests: usize,
+}
+
+static TRAFFIC: Mutex<Traffic> = Mutex::new(Traffic { is_paused: false, requests: 0 });
+static RESUMED: Condvar = Condvar::new();
+
+fn traffic() -> MutexGuard<'static, Traffic> {
+    TRAFFIC.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// No connection is accepted until this is dropped. There is one at a time.
+pub struct Pause(());
+
+impl Pause {
+    /// Begins the pause.
+    pub fn begin() -> Self {
+        traffic().is_paused = true;
+        Self(())
+    }
+
+    /// Returns whether all requests have been answered.
+    pub fn is_quiet(&self) -> bool {
+        traffic().requests == 0
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        traffic().is_paused = false;
+        RESUMED.notify_all();
+    }
+}
+
+pub(super) fn is_on() -> bool {
+    traffic().is_paused
+}
+
+/// Counts a request until it is dropped.
+pub(super) struct Busy(());
+
+impl Busy {
+    pub(super) fn begin() -> Self {
+        traffic().requests += 1;
+        Self(())
+    }
+
+    /// Waits for the end of a pause first.
+    pub(super) fn after_pause() -> Self {
+        let resumed = RESUMED.wait_while(traffic(), |traffic| traffic.is_paused);
+        resumed.unwrap_or_else(PoisonError::into_inner).requests += 1;
+        Self(())
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        traffic().requests -= 1;
+    }
+}

@@ -1,0 +1,145 @@
+//! A reactor's part in a reload: it brings its connections to rest, tells what the next program
+//! needs of them, and takes over those of the previous one.
+
+use super::*;
+use crate::clients::tasks::{ReloadStep, Unfinished};
+use oxkeeper_net::ReadBuffer;
+use oxkeeper_tree::Tree;
+use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
+
+/// What a reactor knows of a connection besides its buffers.
+pub struct Socket {
+    pub number: RawFd,
+    pub peer: SocketAddr,
+    pub begun_ms: u64,
+    /// Whether it reads requests without TLS, so that another program can go on with it.
+    pub may_be_carried: bool,
+    /// Whether this server has begun to close it.
+    pub is_ending: bool,
+}
+
+/// A connection of the previous program, for which the front has a slot already.
+pub struct Adopted {
+    pub slot: u32,
+    pub accepted: Accepted,
+    pub begun_ms: u64,
+    pub unread: Vec<u8>,
+    pub unsent: Vec<u8>,
+}
+
+impl Reactor {
+    /// Takes a step of a reload, which may be repeated, and returns what is still under way.
+    pub(super) fn take_reload_step(&mut self, front: &mut Front, step: ReloadStep) -> Unfinished {
+        let is_accepting = step == ReloadStep::Resume;
+        if std::mem::replace(&mut self.is_accepting, is_accepting) != is_accepting {
+            let backlog = self.services.config.clients.client_port_listen_backlog;
+            for port in [&mut self.ports.plain, &mut self.ports.secure].into_iter().flatten() {
+                port.set_backlog(if is_accepting { backlog } else { i32::MAX });
+                port.accept_at(0);
+            }
+        }
+        if std::mem::replace(&mut self.is_quiesced, step == ReloadStep::Quiesce) != self.is_quiesced
+        {
+            front.quiesce(self.is_quiesced, &mut self.outputs);
+            self.resume();
+        }
+        let mut unfinished = Unfinished { requests: !front.is_quiet(), ..Unfinished::default() };
+        for (slot, connection) in (0..).zip(&mut self.connections) {
+            let Some(connection) = connection else { continue };
+            if step == ReloadStep::Resume {
+                // What was left unread meanwhile causes no new event.
+                if connection.is_readable {
+                    self.ready.list(connection, slot);
+                }
+                continue;
+            }
+            let is_logging_in = front.is_logging_in(slot);
+            unfinished.logins |= is_logging_in;
+            unfinished.words |= matches!(connection.phase, Phase::Word | Phase::Answer);
+            if !connection.stream.is_protected() || !connection.phase.reads_requests() {
+                continue;
+            }
+            // A TLS connection cannot be carried. It is ended at a moment when it has neither an
+            // open nor an unread request, or, once nothing is read, no open one.
+            unfinished.tls = true;
+            let has_unread = connection.is_readable || !connection.input.is_empty();
+            if front.is_answered(slot) && !is_logging_in && (self.is_quiesced || !has_unread) {
+                connection.phase = Phase::Answer;
+                self.outputs.mark(slot);
+                unfinished.dismissed += 1;
+            }
+        }
+        unfinished
+    }
+
+    /// Returns whether a connection is read although others are not: a login cannot be carried
+    /// over a reload, so it has to end before.
+    #[cold]
+    pub(super) fn lets_finish(&self, front: &Front, slot: u32) -> bool {
+        !self.services.is_leaving() && front.is_logging_in(slot)
+    }
+
+    /// Handles the inbox while the reactor's thread is locked out. Returns false if that has left
+    /// work for the thread.
+    pub fn catch_up(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
+        front.drain(now, tree, &mut self.outputs);
+        self.resume();
+        self.write_audit_lines(front);
+        self.outputs.closes.is_empty()
+    }
+
+    /// Returns all connections, with their slots.
+    pub fn sockets(&self) -> impl Iterator<Item = (u32, Socket)> {
+        (0..self.connections.len() as u32).filter_map(|slot| Some((slot, self.socket(slot)?)))
+    }
+
+    pub fn socket(&self, slot: u32) -> Option<Socket> {
+        let Connection { stream, peer, times, phase, .. } =
+            self.connections.get(slot as usize)?.as_deref()?;
+        Some(Socket {
+            number: stream.as_fd().as_raw_fd(),
+            peer: *peer,
+            begun_ms: times.begun_ms,
+            may_be_carried: phase.reads_requests() && !stream.is_protected(),
+            is_ending: phase.is_ending(),
+        })
+    }
+
+    /// Returns the size of all output that waits, with a shared part once for each connection.
+    pub fn unsent_bytes(&self) -> usize {
+        self.outputs.outlets.iter().map(|outlet| outlet.output.pending_bytes()).sum()
+    }
+
+    /// Appends what has been received and not handled, and what waits to be sent.
+    pub fn copy_buffers(&self, slot: u32, unread: &mut Vec<u8>, unsent: &mut Vec<u8>) {
+        if let Some(connection) = &self.connections[slot as usize] {
+            unread.extend_from_slice(connection.input.prefix());
+            self.outputs.outlets[slot as usize].output.copy_to(unsent);
+        }
+    }
+
+    /// Returns the listening sockets: the plain one, and that for TLS.
+    pub fn listeners(&self) -> [Option<(RawFd, SocketAddr)>; 2] {
+        [&self.ports.plain, &self.ports.secure].map(|port| {
+            let listener = port.as_ref()?.listener()?;
+            Some((listener.as_fd().as_raw_fd(), listener.local_address().ok()?))
+        })
+    }
+
+    /// Takes over the connections of the previous program, before the reactor runs. New ones wait
+    /// in the backlog until [`ReloadStep::Resume`].
+    pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<Adopted>) {
+        self.is_accepting = false;
+        for Adopted { slot, accepted, begun_ms, unread, unsent } in connections {
+            let Some(connection) = self.install(now, front, slot, accepted) else { continue };
+            connection.input = ReadBuffer::with(unread);
+            if front.has_session(slot) {
+                // Without a session the time since then is limited, and the pause must not count.
+                (connection.phase, connection.times.begun_ms) = (Phase::Requests, begun_ms);
+            }
+            if !unsent.is_empty() {
+                *self.outputs.out(slot) = unsent;
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Locks of the data directories that outlive a reload.
+//!
+//! A lock belongs to an open file. The new program inherits that file and uses it in place of a
+//! new lock, so there is no moment at which a second server or a restore could get in.
+
+use crate::system::locks::unpoisoned;
+use oxkeeper_store::disk::{Entry, Lock, OpenMode};
+use oxkeeper_store::{Disk, DiskRef, FileRef, RealDisk};
+use rustix::fs::{FlockOperation, flock};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
+
+/// The real disk, which also remembers the files of its locks.
+pub struct LockingDisk {
+    disk: DiskRef,
+    /// Weak, so that a lock still ends with its store.
+    locks: Mutex<Vec<Weak<File>>>,
+}
+
+impl LockingDisk {
+    /// `inherited` are locked already. The caller keeps them until the store is open.
+    pub fn new(inherited: &[Arc<File>]) -> Arc<Self> {
+        let locks = Mutex::new(inherited.iter().map(Arc::downgrade).collect());
+        Arc::new(Self { disk: RealDisk::shared(), locks })
+    }
+
+    /// Returns the files whose locks are held.
+    pub fn held(&self) -> Vec<Arc<File>> {
+        unpoisoned(self.locks.lock()).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn find_or_lock(&self, path: &Path) -> io::Result<Arc<File>> {
+        let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
+        let wanted = id(fs::metadata(path));
+        let is_wanted = |file: &Arc<File>| wanted.is_some() && id(file.metadata()) == wanted;
+        if let Some(file) = self.held().into_iter().find(is_wanted) {
+            return Ok(file);
+        }
+        let file =
+            File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        let file = Arc::new(file);
+        unpoisoned(self.locks.lock()).push(Arc::downgrade(&file));
+        Ok(file)
+    }
+}
+
+impl Disk for LockingDisk {
+    fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
+        // The real disk knows what each kind of failure means.
+        self.find_or_lock(path).map(|file| Some(Lock::new(file))).or_else(|_| self.disk.lock(path))
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        self.disk.list(directory)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.disk.exists(path)
+    }
+
+    fn create_directories(&self, directory: &Path) -> io::Result<()> {
+        self.disk.create_directories(directory)
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
+        self.disk.open(path, mode)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        self.disk.sync_directory(directory)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_heir_of_a_lock_gets_it() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("lock");
+        let gets = |inherited: &[Arc<File>]| LockingDisk::new(inherited).lock(&path).unwrap();
+        let first = LockingDisk::new(&[]);
+        let lock = first.lock(&path).unwrap().expect("it is free");
+        let inherited = first.held();
+        drop(lock);
+        assert!(gets(&[]).is_none());
+        let second = gets(&inherited).expect("the heir");
+        drop(inherited);
+        assert!(gets(&[]).is_none());
+        drop(second);
+        assert!(gets(&[]).is_some());
+    }
+}

@@ -1,0 +1,101 @@
+//! How the transaction writer stands still for a reload, and closes the log.
+//!
+//! A member may have applied transactions that its own log lacks, so the writer's queue has to
+//! reach the disk after the core has stopped. But the writer usually needs the core after each
+//! batch. It therefore first waits at a place where it needs no lock, and then writes the rest
+//! without telling the core.
+
+use super::{SnapshotPace, TransactionWriter, die};
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::log_work::{Backlog, LogEntry, LogWork, Pause};
+use oxkeeper_ledger::{Ledger, LedgerOptions};
+use oxkeeper_replica::core::Input;
+use oxkeeper_store::AppendError;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+
+/// A transaction writer that waits. It goes on when this is dropped.
+pub struct PausedWriter {
+    /// What a start would replay.
+    pub backlog: Backlog,
+    orders: Sender<()>,
+    closed: Receiver<bool>,
+}
+
+impl PausedWriter {
+    /// Returns `None` if the writer does not finish its present work within the limit.
+    pub fn wait_for(dispatcher: &Dispatcher, limit: Duration) -> Option<Self> {
+        let ((tell_paused, paused), (orders, ordered), (tell_closed, closed)) =
+            (channel(), channel(), channel());
+        let pause = Pause { paused: tell_paused, orders: ordered, closed: tell_closed };
+        dispatcher.log.push(LogWork::Pause(Box::new(pause))).ok()?;
+        Some(Self { backlog: paused.recv_timeout(limit).ok()?, orders, closed })
+    }
+
+    /// Has the rest of the queue written and the log closed. The caller holds the core. Returns
+    /// false if that is impossible now, or takes longer than the limit.
+    pub fn close_log(&self, limit: Duration) -> bool {
+        self.orders.send(()).is_ok() && self.closed.recv_timeout(limit) == Ok(true)
+    }
+}
+
+impl TransactionWriter {
+    /// Waits until the [`PausedWriter`] is dropped. Leaves in `work` what is still to be done.
+    #[cold]
+    pub(super) fn pause(
+        &mut self,
+        pause: &Pause,
+        work: &mut Vec<LogWork>,
+        pace: &mut SnapshotPace,
+    ) {
+        let dispatcher = self.dispatcher.clone();
+        let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
+        let mut backlog = Backlog { txns: pace.txns, bytes } + pace.skipped;
+        if self.snapshots.is_running() {
+            backlog = backlog + pace.covered;
+        }
+        if pause.paused.send(backlog).is_err() || pause.orders.recv().is_err() {
+            return;
+        }
+        dispatcher.log.take(work);
+        let entries: Option<Vec<&LogEntry>> = work.iter().map(LogWork::entry).collect();
+        let written = entries.filter(|entries| self.write_and_close(entries));
+        let _ = pause.closed.send(written.is_some());
+        // After a successful exec this never returns.
+        let _ = pause.orders.recv();
+        let Some(written) = written else { return };
+        let _ = self.ledger.log().hold_reserve();
+        pace.bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
+        pace.txns += written.len() as u64;
+        if dispatcher.links.is_some() {
+            let bytes = written.iter().map(|entry| entry.payload.len()).sum();
+            dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        let synced = written.last().map(|entry| Input::LogSynced { through: entry.zxid });
+        dispatcher.handle(dispatcher.services.now(), synced);
+        work.clear();
+    }
+
+    /// Returns false if nothing was done. A later transaction begins a new file, as after a start.
+    fn write_and_close(&mut self, entries: &[&LogEntry]) -> bool {
+        if self.ledger.is_refusing() || self.ledger.is_staging() {
+            return false;
+        }
+        let services = &self.dispatcher.services;
+        let options = LedgerOptions {
+            tree: services.config.tree_options(),
+            log: services.config.log_options(),
+        };
+        let Ok(next) = Ledger::new(services.store.clone(), options) else { return false };
+        match self.ledger.append(entries) {
+            Ok(()) => {}
+            Err(AppendError::NoSpace) => return false,
+            Err(AppendError::Fatal(reason)) => die(&reason),
+        }
+        if let Err(failure) = std::mem::replace(&mut self.ledger, next).close() {
+            die(&failure.reason);
+        }
+        true
+    }
+}

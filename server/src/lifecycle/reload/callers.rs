@@ -1,0 +1,194 @@
+//! Both ends of the socket over which `oxkeeper reload` learns whether a process can be reloaded,
+//! and what has become of the reload.
+//!
+//! The server greets a caller with one line. After the next reload that begins, it writes the
+//! caller's exit code on a line of its own, then the text to print, and closes the connection.
+
+use super::Refusal;
+use crate::system::locks::unpoisoned;
+use oxkeeper_kernel::exec;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, geteuid, kill_process, test_kill_process};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const GREETING: &str = "ready for SIGUSR2\n";
+/// Bound on the callers that wait. A new one replaces the oldest.
+const MOST_WAITING: usize = 32;
+/// Pause after a failed accept or call.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+const EXIT_BROKEN: u8 = 1;
+const EXIT_RESTART: u8 = 3;
+const EXIT_NO_PROCESS: u8 = 4;
+const EXIT_NO_RESULT: u8 = 5;
+
+/// What has become of a reload.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The exit code of `oxkeeper reload`: 0 if it is done.
+    pub exit_code: u8,
+    /// The result or the reason, for the operator.
+    pub text: String,
+}
+
+impl Outcome {
+    pub(super) fn refused(refusal: &Refusal) -> Self {
+        let (exit_code, advice) = match refusal {
+            Refusal::Broken(_) => (
+                EXIT_BROKEN,
+                "\nThe server goes on as it was. Correct this first: a restart would fail",
+            ),
+            Refusal::Restart(_) => {
+                (EXIT_RESTART, "\nThe server goes on as it was. Restart it instead")
+            }
+            Refusal::Stopped => (EXIT_NO_RESULT, ""),
+        };
+        Self { exit_code, text: format!("Reload refused: {refusal}{advice}") }
+    }
+
+    /// The outcome for a process that cannot be signalled, or a file that does not name one.
+    pub fn no_process(text: String) -> Self {
+        Self { exit_code: EXIT_NO_PROCESS, text }
+    }
+}
+
+/// The server's end.
+pub struct Callers {
+    /// `None` if the system has no such sockets. The signal may still work.
+    listener: Option<Arc<UnixListener>>,
+    waiting: Arc<Mutex<Vec<UnixStream>>>,
+}
+
+impl Callers {
+    /// Greets callers from now on. `inherited` are the socket and the callers of an earlier program.
+    pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
+        let (listener, waiting) = inherited.unzip();
+        let listener = listener.or_else(|| exec::listen_for_callers().ok()).map(Arc::new);
+        let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
+        let listener = listener.filter(|listener| {
+            let (listener, waiting) = (listener.clone(), waiting.clone());
+            let builder = thread::Builder::new().name("ReloadCallers".to_owned());
+            builder.spawn(move || greet(&listener, &waiting)).is_ok()
+        });
+        Self { listener, waiting }
+    }
+
+    /// Returns the callers for whom a reload that begins now counts.
+    pub fn take_waiting(&self) -> Vec<UnixStream> {
+        std::mem::take(&mut self.lock())
+    }
+
+    /// Returns those who have called since. Nobody is greeted while they are locked.
+    pub fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
+        unpoisoned(self.waiting.lock())
+    }
+
+    pub fn listener(&self) -> Option<RawFd> {
+        self.listener.as_ref().map(|listener| listener.as_raw_fd())
+    }
+}
+
+fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
+    loop {
+        let Ok((mut stream, _)) = listener.accept() else {
+            thread::sleep(RETRY_PAUSE);
+            continue;
+        };
+        // Anybody can connect, and the reason for a refusal may quote the configuration.
+        let users = [0, geteuid().as_raw()];
+        if !exec::peer_of(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
+            let text = "Permission denied: run this as root or as the server's user".to_owned();
+            tell(vec![stream], &Outcome::no_process(text));
+            continue;
+        }
+        let mut waiting = unpoisoned(waiting.lock());
+        waiting.retain(|caller| oxkeeper_net::peek(caller, &mut [0]).is_some());
+        if waiting.len() >= MOST_WAITING {
+            waiting.remove(0);
+        }
+        if stream.write_all(GREETING.as_bytes()).is_ok() {
+            waiting.push(stream);
+        }
+    }
+}
+
+/// Tells callers the outcome, without waiting for them.
+pub fn tell(callers: Vec<UnixStream>, outcome: &Outcome) {
+    let text = format!("{}\n{}", outcome.exit_code, outcome.text);
+    for mut caller in callers {
+        let _ = caller.set_nonblocking(true).and_then(|()| caller.write_all(text.as_bytes()));
+    }
+}
+
+/// Reloads the server with this process id, and waits for the outcome. With `only_asks`, it only
+/// finds out whether the process knows how. A process that does not is sent no signal.
+pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome {
+    let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
+        return Outcome::no_process(format!("{process} is no process id"));
+    };
+    let begun = Instant::now();
+    let error = loop {
+        if let Err(error) = test_kill_process(pid) {
+            return Outcome::no_process(match error {
+                Errno::SRCH => format!("Process {process} is not running"),
+                _ => format!("Process {process}: {error}; run this as root or as its user"),
+            });
+        }
+        match call(pid, only_asks, limit.saturating_sub(begun.elapsed())) {
+            Ok(Some(outcome)) => return outcome,
+            Ok(None) if begun.elapsed() < limit => thread::sleep(RETRY_PAUSE),
+            Ok(None) => break ErrorKind::TimedOut.into(),
+            Err(error) => break error,
+        }
+    };
+    let (exit_code, text) = match error.kind() {
+        ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
+            EXIT_RESTART,
+            format!(
+                "Process {process} cannot be reloaded: it is ZooKeeper, an earlier Oxkeeper or \
+                 another program, or it runs in another container or not on Linux. No signal was \
+                 sent. Restart the server instead"
+            ),
+        ),
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => (
+            EXIT_NO_RESULT,
+            format!("No result after {} ms: see the log of process {process}", limit.as_millis()),
+        ),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+            (EXIT_NO_RESULT, format!("Process {process} has ended without a result: see its log"))
+        }
+        _ => (EXIT_NO_RESULT, format!("No result from process {process}: {error}")),
+    };
+    Outcome { exit_code, text }
+}
+
+/// Returns `None` if the connection ends without a greeting, as it may during another reload.
+fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome>> {
+    let process = pid.as_raw_nonzero().get().unsigned_abs();
+    let stream = exec::call(process)?;
+    stream.set_read_timeout(Some(limit.max(RETRY_PAUSE)))?;
+    let (mut reader, mut line) = (BufReader::new(stream), String::new());
+    match reader.read_line(&mut line) {
+        Ok(0) => return Ok(None),
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(None),
+        read => read?,
+    };
+    if line == GREETING {
+        if only_asks {
+            let text = format!("Process {process} can be reloaded");
+            return Ok(Some(Outcome { exit_code: 0, text }));
+        }
+        kill_process(pid, Signal::USR2)?;
+        line.clear();
+        reader.read_line(&mut line)?;
+    }
+    let exit_code = line.trim_end().parse().map_err(|_| ErrorKind::UnexpectedEof)?;
+    let mut text = String::new();
+    reader.read_to_string(&mut text)?;
+    Ok(Some(Outcome { exit_code, text }))
+}

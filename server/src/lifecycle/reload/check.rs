@@ -1,0 +1,274 @@
+//! Runs the new program as a child, which says whether it could take over.
+//!
+//! The child gets the arguments of the start, and a question on standard input. It makes the checks
+//! of a start, writes no file, and prints its verdict. Question and verdict are JSON, to which
+//! later releases may only add.
+
+use super::origin::{CHECK_FLAG, Program};
+use super::ports::{self, Wanted};
+use super::{Orders, Refusal, parcel};
+use crate::operator::ports::ADMIN;
+use crate::preflight::{self, Finding};
+use oxkeeper_config::args::Request;
+use oxkeeper_config::{Loaded, ServerConfig};
+use oxkeeper_kernel::exec::memory_file;
+use oxkeeper_replica::reload;
+use rustix::fs::Access;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::{Value, json};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, Write as _};
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, ExitStatus};
+use std::time::{Duration, Instant};
+
+/// Begins the line with the verdict.
+const MARK: &str = "oxkeeper-reload-verdict ";
+/// The child may have to wait for a name server and a KDC.
+const LIMIT: Duration = Duration::from_secs(20);
+const INTERVAL: Duration = Duration::from_millis(2);
+const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
+/// So much of the output of a program without a verdict is quoted.
+const QUOTED_CHARACTERS: usize = 300;
+const ELECTION: &str = "the election port";
+
+/// Returns the question of a running server. `content` is its zoo.cfg as it is now, and `held` are
+/// its listening sockets.
+pub fn question(
+    config: &ServerConfig,
+    content: Option<&[u8]>,
+    held: &[(&str, SocketAddr)],
+) -> Value {
+    let held = held.iter().map(|(option, address)| json!([option, address.to_string()]));
+    json!({
+        "state": reload::VERSION,
+        "parcel": parcel::VERSION,
+        "content": content.map(parcel::to_text),
+        "fixed": fixed(config),
+        "ports": held.collect::<Vec<_>>(),
+        "election_ports": election_ports(config),
+    })
+}
+
+/// Describes what only a restart can change.
+fn fixed(config: &ServerConfig) -> Value {
+    let real = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
+    let my_id = config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0.to_string());
+    json!([
+        ["the mode", if my_id.is_some() { "ensemble" } else { "standalone" }],
+        ["dataDir", real(&config.data_dir)],
+        ["dataLogDir", real(&config.data_log_dir)],
+        ["myid", my_id.unwrap_or_default()],
+    ])
+}
+
+/// Returns the election port if the member has only one, and cannot do without it.
+fn election_ports(config: &ServerConfig) -> Vec<(String, u16)> {
+    let Some(ensemble) = &config.ensemble else { return Vec::new() };
+    let [own] = ensemble.own_addresses() else { return Vec::new() };
+    let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
+    vec![(host.to_owned(), own.election_port)]
+}
+
+/// Has the program answer the question.
+pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
+    let broken =
+        |what: String| Refusal::Broken(format!("the program {} {what}", program.path.display()));
+    let prepare = || {
+        let (mut input, output) = (memory_file()?, memory_file()?);
+        input.write_all(question.to_string().as_bytes())?;
+        input.rewind()?;
+        let mut command = program.check_command();
+        command.stdin(input).stdout(output.try_clone()?).stderr(output.try_clone()?);
+        io::Result::Ok((command, output))
+    };
+    let (mut command, mut output) = prepare()
+        .map_err(|error| Refusal::Restart(format!("there is no file in memory: {error}")))?;
+    let spawned = command.process_group(0).spawn();
+    let mut child = spawned.map_err(|error| broken(format!("cannot be run: {error}")))?;
+    let ended = wait(&mut child, &output, orders);
+    if ended.is_err() {
+        // The group has the children of a script, too.
+        let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+        let _ = child.wait();
+    }
+    let status = ended.map_err(|what| what.map_or(Refusal::Stopped, broken))?;
+    let mut bytes = Vec::new();
+    let _ =
+        output.rewind().and_then(|()| output.take(LONGEST_OUTPUT_BYTES).read_to_end(&mut bytes));
+    read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
+        Verdict::Refusal(refusal) => refusal,
+        Verdict::Earlier => Refusal::Restart(format!(
+            "the program {} is an earlier Oxkeeper, which cannot take over",
+            program.path.display()
+        )),
+        Verdict::None(what) => broken(what),
+    })
+}
+
+/// Returns how the child has ended, if that is known. The error is what is wrong with it, or `None`
+/// if the server has to stop.
+fn wait(
+    child: &mut Child,
+    output: &File,
+    orders: &mut Orders,
+) -> Result<Option<ExitStatus>, Option<String>> {
+    let begun = Instant::now();
+    loop {
+        match child.try_wait() {
+            Ok(None) => {}
+            // The status is lost if this process was started with SIGCHLD ignored.
+            ended => return Ok(ended.ok().flatten()),
+        }
+        if orders.end().is_some() {
+            return Err(None);
+        }
+        if begun.elapsed() > LIMIT {
+            return Err(Some(format!("has not finished its check in {} s", LIMIT.as_secs())));
+        }
+        if output.metadata().is_ok_and(|file| file.len() > LONGEST_OUTPUT_BYTES) {
+            return Err(Some("prints without end".to_owned()));
+        }
+        std::thread::sleep(INTERVAL);
+    }
+}
+
+/// Why a child's output does not allow the reload.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Refusal(Refusal),
+    /// It is a release that knows no reloads.
+    Earlier,
+    /// What the child has done instead of giving one.
+    None(String),
+}
+
+fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict> {
+    let line = output.lines().rev().find_map(|line| line.strip_prefix(MARK));
+    let verdict: Value = line.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
+    let reason = || verdict["reason"].as_str().unwrap_or_default().to_owned();
+    match verdict["verdict"].as_str().filter(|_| status.is_none_or(|status| status.success())) {
+        Some("good") => return Ok(()),
+        Some("broken") => return Err(Verdict::Refusal(Refusal::Broken(reason()))),
+        Some(_) => return Err(Verdict::Refusal(Refusal::Restart(reason()))),
+        None => {}
+    }
+    // The second is its answer under the name of the container's script.
+    let usages =
+        [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
+    if usages.iter().any(|usage| output.starts_with(usage)) {
+        return Err(Verdict::Earlier);
+    }
+    let status = status.map_or(String::new(), |status| format!(" ({status})"));
+    let quoted: String = output.trim().chars().take(QUOTED_CHARACTERS).collect();
+    let quoted = if quoted.is_empty() { quoted } else { format!(": {quoted:?}") };
+    Err(Verdict::None(format!("is no Oxkeeper, or is damaged: it gave no verdict{status}{quoted}")))
+}
+
+/// The child's part: reads the question, and prints the verdict.
+pub fn answer(request: Request) {
+    let question = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
+    let verdict = match judge(request, &question) {
+        Ok(()) => json!({"verdict": "good"}),
+        Err(Refusal::Broken(reason)) => json!({"verdict": "broken", "reason": reason}),
+        Err(refusal) => json!({"verdict": "restart", "reason": refusal.to_string()}),
+    };
+    println!("\n{MARK}{verdict}");
+}
+
+fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
+    request.content = parcel::from_text(&question["content"]);
+    let Loaded { config, .. } =
+        oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
+    oxkeeper_net::set_ipv4_only(config.ipv4_only);
+    // What would keep a start from working comes first: a restart is no remedy then.
+    check_start(&config, question).map_err(Refusal::Broken)?;
+    let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
+    if !version("state").is_some_and(reload::understands)
+        || version("parcel") != Some(parcel::VERSION)
+    {
+        return Err(Refusal::Restart(format!(
+            "the new program does not read this server's state, which has version {}.{}",
+            question["state"], question["parcel"]
+        )));
+    }
+    let now = fixed(&config);
+    let pairs = parcel::list(&question["fixed"]).iter().zip(parcel::list(&now));
+    let Some((before, now)) = pairs.into_iter().find(|(before, now)| before != now) else {
+        return Ok(());
+    };
+    let name = now[0].as_str().unwrap_or_default();
+    Err(Refusal::Restart(format!(
+        "{name} has changed from {} to {}, which only a restart can do",
+        before[1], now[1]
+    )))
+}
+
+fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
+    let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
+    let mut held: Vec<(String, SocketAddr)> =
+        parcel::list(&question["ports"]).iter().filter_map(port).collect();
+    // A member starts without its AdminServer if need be. One that has it must not lose it so.
+    let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);
+    config.check_directories().map_err(|error| error.message)?;
+    check_audit_file(config)?;
+    for finding in preflight::check_security(config) {
+        match finding {
+            Finding::Bad(failure) => return Err(failure.message),
+            Finding::Odd(message) if needs_admin => return Err(message),
+            Finding::Odd(_) | Finding::Good(_) => {}
+        }
+    }
+    let mut wanted = ports::wanted(config);
+    wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
+    let resolve = |host: &str, port| (host, port).to_socket_addrs().ok()?.next();
+    let elections = election_ports(config);
+    let addresses = elections.iter().filter_map(|(host, port)| resolve(host, *port));
+    wanted.extend(addresses.map(|address| Wanted { option: ELECTION, address }));
+    held.extend(parcel::list(&question["election_ports"]).iter().filter_map(|port| {
+        let address = resolve(port[0].as_str()?, port[1].as_u64()?.try_into().ok()?)?;
+        Some((ELECTION.to_owned(), address))
+    }));
+    ports::try_new(&wanted, &held)
+}
+
+/// Checks that the audit log can be opened, without making it.
+fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
+    let file = config.operator.audit_file.as_deref().filter(|_| config.operator.audit);
+    let Some(file) = file else { return Ok(()) };
+    let found = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let access = match (found == file, found.is_dir()) {
+        (true, true) => Err(rustix::io::Errno::ISDIR),
+        (false, false) => Err(rustix::io::Errno::NOTDIR),
+        _ => rustix::fs::access(found, Access::WRITE_OK),
+    };
+    access.map_err(|error| format!("the audit log {} cannot be opened: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::process::ExitStatusExt as _;
+
+    #[test]
+    fn only_a_good_verdict_of_a_program_that_ends_well_allows_a_reload() {
+        let (success, crash) = (Some(ExitStatus::from_raw(0)), Some(ExitStatus::from_raw(11)));
+        let good = format!("noise\n{MARK}{{\"verdict\":\"good\"}}\n");
+        assert_eq!(read_verdict(&good, success), Ok(()));
+        assert_eq!(read_verdict(&good, None), Ok(()));
+        for (output, status) in [(&*good, crash), ("", success), (MARK, success), ("hi", None)] {
+            assert!(matches!(read_verdict(output, status), Err(Verdict::None(_))), "{output}");
+        }
+        let later = format!("{MARK}{{\"verdict\":\"unheard of\",\"reason\":\"why\"}}");
+        let refusal = Refusal::Restart("why".to_owned());
+        assert_eq!(read_verdict(&later, success), Err(Verdict::Refusal(refusal)));
+        for earlier in [
+            "oxkeeper: Invalid arguments: unknown option --check-reload\nUsage: oxkeeper",
+            "Usage: zkServer.sh {start-foreground|status|version} [zoo.cfg]",
+        ] {
+            assert_eq!(read_verdict(earlier, crash), Err(Verdict::Earlier));
+        }
+    }
+}

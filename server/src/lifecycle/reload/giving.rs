@@ -1,0 +1,512 @@
+//! The old program's steps: it has the new one checked, decides whether the clients bear the pause,
+//! leaves the leadership to another member, brings the clients to rest, and calls `execve`.
+
+use super::origin::Program;
+use super::parcel::{self, Left, Parcel};
+use super::{Load, Orders, Refusal, Reloader, Speed, admission, check};
+use crate::clients::reactor::{Reactor, SharedReactor};
+use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
+use crate::disk::locks::LockingDisk;
+use crate::disk::transaction_writer::PausedWriter;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::hand_over::{self, Wish};
+use crate::operator::on_call::OnCall;
+use crate::operator::ports::{CLIENTS, SECURE_CLIENTS};
+use crate::sasl::LoginBook;
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_config::{ServerConfig, args};
+use oxkeeper_kernel::exec::memory_file;
+use oxkeeper_monitor::admin::http::pause::Pause;
+use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_replica::front::Front;
+use oxkeeper_replica::reload::{self, Busy, State, Tolerance};
+use oxkeeper_store::names;
+use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io::{self, Seek as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+const INTERVAL: Duration = Duration::from_millis(1);
+/// Limit for a thread that should answer at once.
+const THREAD_LIMIT: Duration = Duration::from_secs(10);
+/// Limit for an election or a hand-over, and for the return of members that the quorum lacks.
+const ENSEMBLE_LIMIT: Duration = Duration::from_secs(3);
+const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
+/// Limit for logins and four-letter words. Meanwhile only new connections wait.
+const LOGINS_LIMIT: Duration = Duration::from_secs(2);
+/// The same for requests over HTTP and for busy clients with TLS, which may never come to rest.
+const STRAGGLERS_LIMIT: Duration = Duration::from_millis(500);
+/// How long all clients wait for connections that would otherwise be closed.
+const COURTESY: Duration = Duration::from_millis(100);
+/// Bounds on the wait for requests in flight, milliseconds. Between them it is what the sessions
+/// bear beyond the estimated pause.
+const QUIESCING_MS: (u64, u64) = (200, 3000);
+/// Limit for the notes on sessions to be written.
+const NOTES_LIMIT: Duration = Duration::from_millis(50);
+/// Bound on the output that is carried. What connections share is copied for each of them.
+const MOST_UNSENT_BYTES: usize = 256 << 20;
+
+/// The running server, as far as a reload needs it.
+pub struct Running {
+    pub dispatcher: Arc<Dispatcher>,
+    pub tasks: Tasks,
+    /// Weak, since other threads end when the reactors are dropped.
+    pub reactors: Vec<Weak<SharedReactor>>,
+    pub on_call: Arc<OnCall>,
+    pub http_ports: Vec<(&'static str, Arc<TcpListener>)>,
+    pub locks: Arc<LockingDisk>,
+    pub book: Arc<LoginBook>,
+    pub speed: Speed,
+}
+
+/// Returns only if the server goes on as it was.
+pub fn hand_over(
+    reloader: &Reloader,
+    server: &Running,
+    orders: &mut Orders,
+    callers: &[UnixStream],
+) -> Result<Infallible, Refusal> {
+    let config = &server.dispatcher.services.config;
+    let program = reloader.origin.program()?;
+    info!("Reload: checking {}", program.path.display());
+    let content = read_configuration(config)?;
+    let reactors: Vec<_> = server.reactors.iter().filter_map(Weak::upgrade).collect();
+    let ports = server.ports(&reactors[0].lock());
+    let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
+    check::ask(&program, &check::question(config, content.as_deref(), &held), orders)?;
+    let files = server.files_to_load()?;
+    server.wait_for_leader(orders)?;
+    let limit = server.weigh_pause(&files, orders)?;
+    server.step_down(orders)?;
+    let mut rest = Rest { server, http: Pause::begin(), dismissed: 0 };
+    rest.settle(orders)?;
+    let (paused_ms, begun) = (clock::now_ms(), Instant::now());
+    let exec = Exec { reloader, server, reactors, program, content, callers, paused_ms, limit };
+    server.dispatcher.services.hold_reading(true);
+    let mut was_asked = false;
+    loop {
+        let left = rest.step(ReloadStep::Quiesce)?;
+        // Another member that is being reloaded may have made this one the leader since.
+        if !was_asked && server.dispatcher.services.status.get().leads_ensemble() {
+            was_asked = true;
+            hand_over::ask(&server.dispatcher, Wish::Follow);
+        }
+        let is_ready = !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY;
+        let busy = if is_ready { Some(exec.attempt(rest.dismissed, orders)?) } else { None };
+        if let Some(busy) = busy.filter(|_| begun.elapsed() >= limit) {
+            return Err(Refusal::Restart(format!("{busy}, after {} ms", limit.as_millis())));
+        }
+        nap(orders, INTERVAL)?;
+    }
+}
+
+/// Sleeps, unless the server has to stop.
+fn nap(orders: &mut Orders, time: Duration) -> Result<(), Refusal> {
+    orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
+}
+
+/// Returns whether it came true within the limit.
+fn wait_until(
+    orders: &mut Orders,
+    (limit, interval): (Duration, Duration),
+    mut is_true: impl FnMut() -> bool,
+) -> Result<bool, Refusal> {
+    let begun = Instant::now();
+    while !is_true() {
+        if begun.elapsed() > limit {
+            return Ok(false);
+        }
+        nap(orders, interval)?;
+    }
+    Ok(true)
+}
+
+/// Reads zoo.cfg once for the check and the new program, so that both see the same.
+fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal> {
+    let Some(path) = &config.config_file else { return Ok(None) };
+    let shown = path.display();
+    if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
+        return Err(Refusal::Restart(format!("{shown} is no file, and cannot be read again")));
+    }
+    let content = fs::read(path);
+    content.map(Some).map_err(|error| Refusal::Broken(format!("{shown} cannot be read: {error}")))
+}
+
+impl Running {
+    /// Returns the listening sockets for clients and operators, by option.
+    fn ports(&self, first: &Reactor) -> Vec<(&'static str, RawFd, SocketAddr)> {
+        let http = self.http_ports.iter().map(|(option, listener)| {
+            (*option, listener.local_addr().ok().map(|address| (listener.as_raw_fd(), address)))
+        });
+        let all = [CLIENTS, SECURE_CLIENTS].into_iter().zip(first.listeners()).chain(http);
+        all.filter_map(|(option, port)| port.map(|(number, at)| (option, number, at))).collect()
+    }
+
+    /// Has all reactors take a step.
+    pub(super) fn step(&self, step: ReloadStep) -> Option<Unfinished> {
+        let (report, reports) = mpsc::channel();
+        let push = |tasks: &Arc<oxkeeper_net::Queue<_>>| {
+            // The queue is full only while its reactor is far behind.
+            while tasks.push(ReactorTask::Reload(step, report.clone())).is_err() {
+                thread::sleep(INTERVAL);
+            }
+        };
+        self.tasks.iter().for_each(push);
+        self.tasks.iter().try_fold(Unfinished::default(), |all, _| {
+            Some(all.and(reports.recv_timeout(THREAD_LIMIT).ok()?))
+        })
+    }
+
+    /// Returns the newest snapshot and the logs behind it.
+    fn files_to_load(&self) -> Result<Vec<PathBuf>, Refusal> {
+        let services = &self.dispatcher.services;
+        let list = |directory: PathBuf, zxid_of: fn(&str) -> Option<Zxid>| {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            let named =
+                entries.filter_map(|it| Some((zxid_of(it.file_name().to_str()?)?, it.path())));
+            named.collect::<BTreeSet<_>>()
+        };
+        let snapshot = list(services.config.snap_dir(), names::snapshot_zxid).pop_last();
+        let logs = list(services.config.log_dir(), names::log_zxid);
+        let has_lost_log =
+            unpoisoned(services.store.lock()).lost_log().is_ok_and(|log| log.is_some());
+        if has_lost_log || (snapshot.is_none() && !logs.is_empty()) {
+            return Err(Refusal::Broken(
+                "snapshots or logs were removed while this server runs, and a start would miss \
+                 them: wait for its next snapshot"
+                    .to_owned(),
+            ));
+        }
+        let Some((base, snapshot)) = snapshot else { return Ok(Vec::new()) };
+        let earlier = logs.iter().filter(|(first, _)| *first <= base).count();
+        let logs = logs.into_iter().skip(earlier.saturating_sub(1)).map(|(_, path)| path);
+        Ok(logs.chain([snapshot]).collect())
+    }
+
+    /// Returns the session that bears the shortest pause.
+    fn tolerance(&self) -> Option<Tolerance> {
+        let dispatcher = &self.dispatcher;
+        let of_front = |front: &Front| front.tolerance(&dispatcher.core(), &dispatcher.tree());
+        dispatcher.reactors.iter().filter_map(|it| of_front(&unpoisoned(it.front.lock()))).min()
+    }
+
+    /// Lets an election end during which clients are kept.
+    fn wait_for_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let services = &self.dispatcher.services;
+        let is_settled = || {
+            services.status.get().is_serving()
+                || services.config.read_only_mode_enabled
+                || self.tolerance().is_none()
+        };
+        wait_until(orders, (ENSEMBLE_LIMIT, 10 * INTERVAL), is_settled).map(drop)
+    }
+
+    /// Refuses a pause that would be too long. Otherwise it brings the files into the page cache,
+    /// and returns how long requests in flight may take.
+    fn weigh_pause(&self, files: &[PathBuf], orders: &mut Orders) -> Result<Duration, Refusal> {
+        let dispatcher = &self.dispatcher;
+        // Another member may be in its own reload.
+        let has_spare = wait_until(orders, (ENSEMBLE_LIMIT, ENSEMBLE_INTERVAL), || {
+            !dispatcher.services.status.get().is_serving() || !self.on_call.does_quorum_need_me()
+        })?;
+        let backlog =
+            PausedWriter::wait_for(dispatcher, THREAD_LIMIT).ok_or_else(stuck_log)?.backlog;
+        let mut load = Load::of(&dispatcher.tree(), backlog);
+        for reactor in &dispatcher.reactors {
+            load.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
+            load.watches += reactor.shared.watches().watch_count() as u64;
+        }
+        let pause_ms = self.speed.pause_ms(&load, dispatcher.links.is_some());
+        let refuse = |reason: String| {
+            Err(Refusal::Restart(format!(
+                "the pause would be about {pause_ms} ms, for {} znodes and {} transactions to \
+                 replay. {reason}",
+                load.nodes, backlog.txns
+            )))
+        };
+        let tolerance = self.tolerance();
+        if let Some(Tolerance { pause_ms: most_ms, session, timeout_ms }) = tolerance
+            && pause_ms > most_ms
+        {
+            return refuse(format!(
+                "That endangers the shortest session timeout: session {session} has {timeout_ms} \
+                 ms, and bears {most_ms} ms"
+            ));
+        }
+        if !has_spare {
+            if pause_ms > WITHOUT_PROSPECT_MS {
+                return refuse(format!(
+                    "The quorum depends on this member, and the others keep their clients for \
+                     only {WITHOUT_PROSPECT_MS} ms without one. Better start the missing members \
+                     first"
+                ));
+            }
+            warn!("Reload: the quorum depends on this member, so the whole ensemble will pause");
+        }
+        for path in files.iter().filter(|_| tolerance.is_some() || !has_spare) {
+            let _ = File::open(path).and_then(|mut file| io::copy(&mut file, &mut io::sink()));
+        }
+        let spare_ms = tolerance.map_or(u64::MAX, |tolerance| tolerance.pause_ms - pause_ms);
+        Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
+    }
+
+    /// Lets a follower take over if this member leads, and waits until it follows that one.
+    fn step_down(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let dispatcher = &self.dispatcher;
+        let status = || dispatcher.services.status.get();
+        // The only voter elects itself again at once.
+        if !status().leads_ensemble() || dispatcher.core().peer().config().voters().count() == 1 {
+            return Ok(());
+        }
+        info!("Reload: handing the leadership over");
+        let limits = (ENSEMBLE_LIMIT, INTERVAL);
+        // A follower that has just joined can take over only when it has caught up.
+        if !wait_until(orders, limits, || hand_over::ask(dispatcher, Wish::Follow))? {
+            return Err(Refusal::Restart(
+                "this member leads, and no follower can take over. They run ZooKeeper, or the \
+                 ensemble has an oracle. Their clients would be disconnected by the election"
+                    .to_owned(),
+            ));
+        }
+        if !wait_until(orders, limits, || status().is_serving() && !status().leads_ensemble())? {
+            let limit_s = ENSEMBLE_LIMIT.as_secs();
+            let reason =
+                format!("this member leads, and no follower has taken over in {limit_s} s");
+            return Err(Refusal::Restart(reason));
+        }
+        Ok(())
+    }
+}
+
+fn stuck_log() -> Refusal {
+    Refusal::Restart("the transaction log does not advance: its disk is full or stalled".to_owned())
+}
+
+/// Holds up clients and operators until it is dropped.
+struct Rest<'a> {
+    server: &'a Running,
+    http: Pause,
+    /// Connections with TLS that have been ended.
+    dismissed: usize,
+}
+
+impl Rest<'_> {
+    fn step(&mut self, step: ReloadStep) -> Result<Unfinished, Refusal> {
+        let left = self.server.step(step);
+        let left = left.ok_or_else(|| Refusal::Restart("a reactor is stalled".to_owned()))?;
+        self.dismissed += left.dismissed;
+        Ok(left)
+    }
+
+    /// Takes no new connections, and lets finish what cannot be carried.
+    fn settle(&mut self, orders: &mut Orders) -> Result<(), Refusal> {
+        let (services, begun) = (&self.server.dispatcher.services, Instant::now());
+        self.server
+            .http_ports
+            .iter()
+            .for_each(|(_, port)| oxkeeper_net::set_backlog(port, i32::MAX));
+        loop {
+            let left = self.step(ReloadStep::Settle)?;
+            let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
+            let limit = match () {
+                () if left.logins || left.words => LOGINS_LIMIT,
+                () if left.tls || has_handshakes || !self.http.is_quiet() => STRAGGLERS_LIMIT,
+                () => Duration::ZERO,
+            };
+            if begun.elapsed() >= limit {
+                return Ok(());
+            }
+            nap(orders, INTERVAL)?;
+        }
+    }
+}
+
+impl Drop for Rest<'_> {
+    fn drop(&mut self) {
+        self.server.dispatcher.services.hold_reading(false);
+        self.server.step(ReloadStep::Resume);
+    }
+}
+
+/// The last step.
+struct Exec<'a> {
+    reloader: &'a Reloader,
+    server: &'a Running,
+    reactors: Vec<Arc<SharedReactor>>,
+    program: Program<'a>,
+    content: Option<Vec<u8>>,
+    callers: &'a [UnixStream],
+    paused_ms: u64,
+    /// For each wait with locks held.
+    limit: Duration,
+}
+
+impl Exec<'_> {
+    /// Takes all locks, and replaces the program unless the server is still busy.
+    fn attempt(&self, dismissed: usize, orders: &mut Orders) -> Result<Busy, Refusal> {
+        let dispatcher = &*self.server.dispatcher;
+        let services = &dispatcher.services;
+        let _signals = self.reloader.receiver.hold();
+        let writer = PausedWriter::wait_for(dispatcher, self.limit).ok_or_else(stuck_log)?;
+        let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
+        let mut fronts: Vec<_> =
+            dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
+        let core = dispatcher.core();
+        // Whoever has added commits applies them without the core.
+        let is_applied = || !dispatcher.has_unapplied();
+        if !wait_until(orders, (self.limit, INTERVAL), is_applied)? {
+            return Ok(Busy::Work);
+        }
+        let (tree, now) = (dispatcher.tree(), clock::now());
+        let mut is_done = true;
+        for (reactor, front) in reactors.iter_mut().zip(&mut fronts) {
+            is_done &= reactor.catch_up(now, front, &tree);
+        }
+        if !is_done {
+            return Ok(Busy::Work);
+        }
+        let unsent_bytes: usize = reactors.iter().map(|reactor| reactor.unsent_bytes()).sum();
+        if unsent_bytes > MOST_UNSENT_BYTES {
+            return Err(Refusal::Restart(format!(
+                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
+                 {MOST_UNSENT_BYTES} can be handed over"
+            )));
+        }
+        let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
+        let mut kept = BTreeSet::new();
+        let exported = reload::export(now, &tree, &core, &fronts, |id, connection| {
+            let reactor = &reactors[usize::from(id.front)];
+            let socket = reactor.socket(id.slot).filter(|socket| socket.may_be_carried);
+            let Some(socket) = socket else { return false };
+            reactor.copy_buffers(id.slot, &mut connection.unread, &mut connection.unsent);
+            connection.extra = parcel::encode_socket(socket.number, socket.begun_ms);
+            kept.insert(socket.number)
+        });
+        let mut state = match exported {
+            Ok(state) => state,
+            Err(busy) => return Ok(busy),
+        };
+        self.check_files()?;
+        if !writer.close_log(self.limit) {
+            return Ok(Busy::Work);
+        }
+        wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
+        let later_callers = self.reloader.callers.lock();
+        let mut parcel = self.pack(&state, &reactors[0], &later_callers);
+        parcel.closed = dismissed + leave_out(&reactors, &fronts, &kept, &mut parcel.left);
+        state.extra = parcel.encode();
+        let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
+        // No further signal is received, so this is the last word.
+        nap(orders, Duration::ZERO)?;
+        Err(self.replace(&state, &kept))
+    }
+
+    /// Refuses what has changed since it was checked.
+    fn check_files(&self) -> Result<(), Refusal> {
+        let config = &self.server.dispatcher.services.config;
+        let changed = match config.config_file.as_deref() {
+            Some(path) if read_configuration(config)? != self.content => path,
+            _ if self.program.has_changed() => self.program.path,
+            _ => return Ok(()),
+        };
+        let changed = changed.display();
+        Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
+    }
+
+    fn pack(&self, state: &State, first: &Reactor, later_callers: &[UnixStream]) -> Parcel {
+        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
+        let ports = server.ports(first).into_iter();
+        Parcel {
+            content: self.content.clone(),
+            started_ms: self.reloader.started_ms,
+            paused_ms: self.paused_ms,
+            was_serving: services.status.get().is_serving(),
+            ports: ports.map(|(option, number, _)| (option.to_owned(), number)).collect(),
+            locks: server.locks.held().iter().map(|file| file.as_raw_fd()).collect(),
+            listener: self.reloader.callers.listener(),
+            callers: [numbers(self.callers), numbers(later_callers)],
+            left: Vec::new(),
+            closed: 0,
+            terms: admission::terms(
+                &services.config,
+                &services.schemes,
+                &server.book,
+                &state.connections,
+            ),
+            endings: server.on_call.describe_endings(),
+            remarks: self.unread_settings(&services.config),
+        }
+    }
+
+    /// Returns a remark on each changed file that only a start script reads.
+    fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
+        let zoo_cfg =
+            config.config_file.as_deref().filter(|_| self.reloader.origin.is_from_script());
+        let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
+        let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
+        let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
+        let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
+        let paths = names.map(|name| zoo_cfg.with_file_name(name));
+        let remark = |path: PathBuf| {
+            format!("{} has changed since the start, and only a restart reads it", path.display())
+        };
+        paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
+    }
+
+    fn replace(&self, state: &State, kept: &[RawFd]) -> Refusal {
+        let path = self.program.path.display();
+        let write = |mut file: File| {
+            file.write_all(&state.encode()).and_then(|()| file.rewind()).map(|()| file)
+        };
+        let file = match memory_file().and_then(write) {
+            Ok(file) => file,
+            Err(error) => return Refusal::Restart(format!("no memory for the state: {error}")),
+        };
+        info!("Reload: handing {} connections over to {path}", state.connections.len());
+        let audit = &self.server.dispatcher.services.audit;
+        audit.iter().for_each(|audit| audit.stopping());
+        // A thread dump that is being printed holds this lock.
+        let _output = io::stdout().lock();
+        let error = self.program.replace(file.as_raw_fd(), kept);
+        audit.iter().for_each(|audit| audit.started(true));
+        Refusal::Broken(format!("the program {path} cannot be run: {error}"))
+    }
+}
+
+/// Lists the connections that are not among `kept`. Returns how many of them have a session and
+/// were not being closed anyway.
+fn leave_out(
+    reactors: &[MutexGuard<'_, Reactor>],
+    fronts: &[&Front],
+    kept: &BTreeSet<RawFd>,
+    left: &mut Vec<Left>,
+) -> usize {
+    let mut closed = 0;
+    for (reactor, front) in reactors.iter().zip(fronts) {
+        for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
+            let session = front.session(slot);
+            if session != SessionId::NONE && !socket.is_ending {
+                let reason = match front.is_logging_in(slot) {
+                    true => "its SASL login has not ended in time",
+                    false => "it cannot be handed over",
+                };
+                super::taking::log_closing(session, socket.peer, reason);
+                closed += 1;
+            }
+            left.push(Left { number: socket.number, session, peer: socket.peer });
+        }
+    }
+    closed
+}

@@ -1,0 +1,133 @@
+//! How this process was started, and the program that is now at the same path.
+
+use super::Refusal;
+use oxkeeper_kernel::exec;
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::RawFd;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The first argument of a program that is only to check whether it could take over. A release
+/// without reloads takes it for an unknown option, and so starts no server.
+pub const CHECK_FLAG: &str = "--check-reload";
+/// Has the descriptor of the state, for the new program.
+const STATE_VARIABLE: &str = "OXKEEPER_RELOAD_STATE";
+/// Has the path by which the first program was started.
+const PATH_VARIABLE: &str = "OXKEEPER_RELOAD_PROGRAM";
+
+pub struct Origin {
+    /// A relative one stays valid, since a server never changes its directory.
+    path: Option<PathBuf>,
+    arguments: Vec<OsString>,
+    variables: Vec<(OsString, OsString)>,
+    /// The descriptor of the state, if an earlier program has left one.
+    pub(super) state: Option<RawFd>,
+}
+
+impl Origin {
+    /// Call this before the environment is changed: `KRB5_CONFIG` may get names of descriptors,
+    /// which mean nothing to another program.
+    pub fn of_process() -> Self {
+        let state = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
+        let started_as = exec::started_as();
+        let first = state.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
+        if let Some(name) = first.as_deref().and_then(Path::file_name)
+            && started_as.as_ref().is_some_and(|path| path.starts_with("/proc/self/fd"))
+        {
+            // The kernel has named the process after the descriptor.
+            exec::set_process_name(name);
+        }
+        let variables =
+            std::env::vars_os().filter(|(name, _)| name != STATE_VARIABLE && name != PATH_VARIABLE);
+        Self {
+            path: first.or(started_as),
+            arguments: std::env::args_os().collect(),
+            variables: variables.collect(),
+            state,
+        }
+    }
+
+    pub fn is_check(&self) -> bool {
+        self.arguments.get(1).is_some_and(|first| first == CHECK_FLAG)
+    }
+
+    /// Whether a script has put the variables of its files on the command line.
+    pub(super) fn is_from_script(&self) -> bool {
+        self.arguments.iter().any(|word| word.as_encoded_bytes().starts_with(b"org.apache."))
+    }
+
+    /// Opens the file that is now at the path of the start.
+    pub(super) fn program(&self) -> Result<Program<'_>, Refusal> {
+        let unknown = || Refusal::Restart("the path of this program is not known".to_owned());
+        let path = self.path.as_deref().ok_or_else(unknown)?;
+        let open = || {
+            // Without the flag, opening a pipe would wait for a writer.
+            let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+            let mut magic = [0; 4];
+            file.read_exact_at(&mut magic, 0).map_err(|_| io::Error::other("it is no program"))?;
+            // A script finds its neighbours by its own path, and so has to be run by that.
+            let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
+            let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
+            Ok(Program {
+                origin: self,
+                path,
+                runs_as,
+                stamp: stamp(&file.metadata()?),
+                _file: file,
+            })
+        };
+        open().map_err(|error: io::Error| {
+            Refusal::Broken(format!("the program {} cannot be run: {error}", path.display()))
+        })
+    }
+}
+
+/// A program that is held open, so that the file which was checked is the one that is run.
+pub struct Program<'a> {
+    origin: &'a Origin,
+    pub path: &'a Path,
+    runs_as: PathBuf,
+    stamp: Stamp,
+    _file: File,
+}
+
+/// Inode, length and time of the last write.
+type Stamp = (u64, u64, i64, i64);
+
+fn stamp(file: &Metadata) -> Stamp {
+    (file.ino(), file.size(), file.mtime(), file.mtime_nsec())
+}
+
+impl Program<'_> {
+    /// Returns the command of the start, with [`CHECK_FLAG`] in front.
+    pub fn check_command(&self) -> Command {
+        let Origin { arguments, variables, .. } = self.origin;
+        let mut command = Command::new(&self.runs_as);
+        command.arg0(arguments.first().map_or(self.path.as_os_str(), |name| name));
+        command.arg(CHECK_FLAG).args(arguments.iter().skip(1));
+        command.env_clear().envs(variables.iter().cloned());
+        command
+    }
+
+    /// Whether somebody has written into the file since it was opened, as `cp` does.
+    pub fn has_changed(&self) -> bool {
+        !fs::metadata(&self.runs_as).is_ok_and(|file| stamp(&file) == self.stamp)
+    }
+
+    /// Makes this the program of the process. Returns only if that fails.
+    pub fn replace(&self, state: RawFd, kept: &[RawFd]) -> io::Error {
+        let own = [
+            (STATE_VARIABLE.into(), state.to_string().into()),
+            (PATH_VARIABLE.into(), self.path.into()),
+        ];
+        let assign = |(name, value): &(OsString, OsString)| [&**name, value].join("=".as_ref());
+        let variables: Vec<OsString> =
+            self.origin.variables.iter().chain(&own).map(assign).collect();
+        let kept = [kept, &[state]].concat();
+        exec::replace_program(&self.runs_as, &self.origin.arguments, &variables, &kept)
+    }
+}

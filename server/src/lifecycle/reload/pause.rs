@@ -1,0 +1,94 @@
+//! Estimates how long the clients of a reload would wait.
+//!
+//! The pause is mostly that of a start. The usual costs below are those of an optimised program on
+//! the machine of `docs/performance.md`. This process's own start says how its machine compares.
+
+use crate::dispatch::log_work::Backlog;
+use oxkeeper_tree::Tree;
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant};
+
+const NODE_NS: u64 = 500;
+const DATA_BYTE_NS: u64 = 1;
+const TXN_NS: u64 = 2000;
+const TXN_BYTE_NS: u64 = 2;
+const CONNECTION_NS: u64 = 10_000;
+const WATCH_NS: u64 = 1000;
+/// Closing the log, the exec, and reading the configuration.
+const START_MS: u64 = 50;
+/// Finding the leader, and catching up with it.
+const JOINING_MS: u64 = 100;
+/// A start that usually takes less time says little about the speed of a long one.
+const LEAST_TELLING_NS: u64 = 20_000_000;
+
+/// What a new program has to load.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Load {
+    pub nodes: u64,
+    pub data_bytes: u64,
+    pub backlog: Backlog,
+    pub connections: u64,
+    pub watches: u64,
+}
+
+impl Load {
+    pub fn of(tree: &Tree, backlog: Backlog) -> Self {
+        let data_bytes = tree.approximate_data_size().unsigned_abs();
+        Self { nodes: tree.node_count() as u64, data_bytes, backlog, ..Self::default() }
+    }
+
+    fn usual_ns(&self) -> u64 {
+        self.nodes * NODE_NS
+            + self.data_bytes * DATA_BYTE_NS
+            + self.backlog.txns * TXN_NS
+            + self.backlog.bytes * TXN_BYTE_NS
+            + self.connections * CONNECTION_NS
+            + self.watches * WATCH_NS
+    }
+}
+
+/// The time that this machine takes for a load, in percent of the usual one.
+#[derive(Clone, Copy, Debug)]
+pub struct Speed(u64);
+
+impl Speed {
+    /// Measures a recovery, of which `load_of` tells the size.
+    pub fn of<T, E>(
+        recover: impl FnOnce() -> Result<T, E>,
+        load_of: impl FnOnce(&T) -> Load,
+    ) -> Result<(T, Self), E> {
+        let used =
+            || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+        let (begun, used_before) = (Instant::now(), used());
+        let recovered = recover()?;
+        // The time spent waiting for a cold disk does not count: a reload reads the files before
+        // the pause.
+        let took = begun.elapsed().min(used().saturating_sub(used_before));
+        let speed = Self::after(&load_of(&recovered), took);
+        Ok((recovered, speed))
+    }
+
+    fn after(load: &Load, took: Duration) -> Self {
+        match load.usual_ns() {
+            ..LEAST_TELLING_NS => Self(100),
+            usual_ns => Self(took.as_nanos() as u64 * 100 / usual_ns),
+        }
+    }
+
+    pub fn pause_ms(self, load: &Load, is_member: bool) -> u64 {
+        START_MS + u64::from(is_member) * JOINING_MS + load.usual_ns() / 1_000_000 * self.0 / 100
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_start_scales_the_estimate_and_a_short_one_does_not() {
+        let load = |nodes| Load { nodes, ..Load::default() };
+        let speed = |nodes, took_ms| Speed::after(&load(nodes), Duration::from_millis(took_ms));
+        assert_eq!(speed(1_000_000, 2000).pause_ms(&load(3_000_000), false), START_MS + 6000);
+        assert_eq!(speed(5, 2000).pause_ms(&load(3_000_000), true), START_MS + JOINING_MS + 1500);
+    }
+}

@@ -1,0 +1,150 @@
+//! Which listening sockets a new configuration keeps, and whether its other ports can be bound.
+
+use crate::lifecycle::listeners::has_plain_port;
+use crate::operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
+use oxkeeper_config::{MetricsProvider, ServerConfig};
+use oxkeeper_net::Listener;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
+
+/// A port that a configuration asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Wanted {
+    pub option: &'static str,
+    pub address: SocketAddr,
+}
+
+/// Returns the ports for clients and operators.
+pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
+    let at = |host: Option<IpAddr>, port| {
+        SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
+    };
+    let mut ports = vec![
+        (CLIENTS, has_plain_port(config).then(|| config.client_address())),
+        (SECURE_CLIENTS, config.security.secure_client_address),
+        (ADMIN, config.operator.admin.as_ref().map(|admin| at(admin.address, admin.port))),
+    ];
+    if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
+        let secured = config.operator.metrics_tls.as_ref();
+        let has_plain = secured.is_none_or(|secured| !secured.is_only_port && secured.port != port);
+        ports.push((METRICS, has_plain.then(|| at(address, port))));
+        ports.push((SECURE_METRICS, secured.map(|secured| at(address, secured.port))));
+    }
+    ports.into_iter().filter_map(|(option, at)| Some(Wanted { option, address: at? })).collect()
+}
+
+impl Wanted {
+    /// Returns whether a socket that listens for this option can be used. Port 0 keeps what its
+    /// option has.
+    fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
+        let is_same_host = match self.address.ip().is_unspecified() {
+            true => {
+                bound.ip().is_unspecified() && !(oxkeeper_net::is_ipv4_only() && bound.is_ipv6())
+            }
+            false => self.address.ip().to_canonical() == bound.ip().to_canonical(),
+        };
+        let port = self.address.port();
+        is_same_host && if port == 0 { option == self.option } else { port == bound.port() }
+    }
+}
+
+/// Returns whether two addresses cannot be bound at once.
+fn collide(one: SocketAddr, other: SocketAddr) -> bool {
+    one.port() != 0 && (reaches(one, other) || reaches(other, one))
+}
+
+/// Returns whether a connection to `address` arrives at a socket that is bound to `bound`.
+pub fn reaches(address: SocketAddr, bound: SocketAddr) -> bool {
+    let is_any = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
+    address.port() == bound.port() && (is_any || address.ip() == bound.ip().to_canonical())
+}
+
+/// Gives each wanted port its socket, and closes the others so that their ports can be bound.
+pub fn assign(
+    mut wanted: Vec<Wanted>,
+    mut sockets: Vec<(String, TcpListener)>,
+) -> Vec<(&'static str, TcpListener)> {
+    // An option that names a port comes before one that happens to have it.
+    wanted.sort_by_key(|wanted| wanted.address.port() == 0);
+    let find = |wanted: Wanted| {
+        let serves = |(option, socket): &(String, TcpListener)| {
+            socket.local_addr().is_ok_and(|bound| wanted.is_served_by(option, bound))
+        };
+        Some((wanted.option, sockets.swap_remove(sockets.iter().position(serves)?).1))
+    };
+    wanted.into_iter().filter_map(find).collect()
+}
+
+/// Binds each new port for a moment. `held` are the ports of the running server, by option.
+///
+/// # Errors
+/// The first port that the new program could not bind, and why.
+pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), String> {
+    for (at, new) in wanted.iter().enumerate() {
+        let Wanted { option, mut address } = *new;
+        let port = address.port();
+        if let Some(other) = wanted[..at].iter().find(|other| collide(other.address, address)) {
+            let other = other.option;
+            return Err(format!("{option} {port} is the port of {other}, too: change one of them"));
+        }
+        if held.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
+            continue;
+        }
+        // The running server is in the way until the exec, so only the address can be tried.
+        if held.iter().any(|(_, bound)| collide(*bound, address)) {
+            address.set_port(0);
+        }
+        if let Err(error) = Listener::bind(address, -1) {
+            let remedy = match error.kind() {
+                ErrorKind::AddrInUse => {
+                    "end the program that listens there, or choose another port"
+                }
+                ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
+                _ => "choose an address of this machine",
+            };
+            return Err(format!("{option}: cannot bind to {}: {error}; {remedy}", new.address));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    #[test]
+    fn a_socket_stays_only_for_the_same_address() {
+        for (wanted, option, bound, expected) in [
+            ("[::]:2181", CLIENTS, "[::]:2181", true),
+            ("0.0.0.0:2181", CLIENTS, "[::]:2181", true),
+            ("[::]:2181", SECURE_CLIENTS, "[::]:2181", true),
+            ("[::]:2182", CLIENTS, "[::]:2181", false),
+            ("10.0.0.1:2181", CLIENTS, "[::]:2181", false),
+            ("[::]:2181", CLIENTS, "10.0.0.1:2181", false),
+            ("[::]:0", CLIENTS, "[::]:40000", true),
+            ("[::]:0", ADMIN, "[::]:40000", false),
+        ] {
+            let wanted = Wanted { option: CLIENTS, address: address(wanted) };
+            assert_eq!(wanted.is_served_by(option, address(bound)), expected, "{wanted:?} {bound}");
+        }
+    }
+
+    #[test]
+    fn a_new_port_has_to_be_free_of_other_programs_and_options() {
+        let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let taken = socket.local_addr().expect("bound");
+        let (clients, admin) =
+            (Wanted { option: CLIENTS, address: taken }, Wanted { option: ADMIN, address: taken });
+        let held =
+            |host: &str| [(CLIENTS.to_owned(), address(&format!("{host}:{}", taken.port())))];
+        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens there")));
+        assert_eq!(try_new(&[clients], &held("127.0.0.1")), Ok(()));
+        assert_eq!(try_new(&[clients], &held("[::]")), Ok(()));
+        let twice = try_new(&[clients, admin], &held("127.0.0.1"));
+        assert!(twice.is_err_and(|text| text.contains("change one of them")));
+    }
+}

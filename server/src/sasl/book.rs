@@ -1,0 +1,233 @@
+//! Remembers who has logged in by SASL, so that a reload can judge each login anew.
+//!
+//! A connection keeps only its id, which rules have made of a user's or principal's name. The
+//! book has the names. Several names may have one id, and their connections then stay or go
+//! together.
+
+use crate::system::locks::unpoisoned;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use oxkeeper_sasl::{Acceptor, KerberosLogin, Refusal, SaslScheme, Users, Verdict};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+/// What vouches for the names of clients.
+pub enum Authority {
+    /// Clients cannot log in.
+    Nobody,
+    Passwords(Arc<Users>),
+    Keytab {
+        principal: String,
+        /// The file as it was at the start.
+        keys: Vec<u8>,
+    },
+}
+
+impl Authority {
+    pub fn of_keytab(login: &KerberosLogin) -> Self {
+        let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
+        let principal = login.principal.clone().unwrap_or_default();
+        Self::Keytab { principal, keys: keys.unwrap_or_default() }
+    }
+}
+
+pub struct LoginBook {
+    authority: Authority,
+    scheme: Arc<SaslScheme>,
+    /// Only those who have proven their names get in, so the users or the KDC bound it.
+    names: Mutex<BTreeSet<String>>,
+}
+
+impl fmt::Debug for LoginBook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginBook").finish_non_exhaustive()
+    }
+}
+
+impl LoginBook {
+    pub fn new(authority: Authority, scheme: Arc<SaslScheme>) -> Arc<Self> {
+        Arc::new(Self { authority, scheme, names: Mutex::default() })
+    }
+
+    /// Returns an acceptor that enters its client in this book.
+    pub fn watch(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
+        Box::new(Watched { acceptor, book: self.clone() })
+    }
+
+    /// Describes the logins behind these ids for [`Self::judge`] of the next program.
+    pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
+        let describe = |name: &String| {
+            let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
+            Some(json!({"name": name, "id": id, "is_super": is_super, "password": self.hash(name)}))
+        };
+        let logins: Vec<Value> =
+            unpoisoned(self.names.lock()).iter().filter_map(describe).collect();
+        let keytab = match &self.authority {
+            Authority::Keytab { principal, keys } => {
+                json!({"principal": principal, "bytes": keys.len(), "hash": hash(keys)})
+            }
+            Authority::Nobody | Authority::Passwords(_) => Value::Null,
+        };
+        json!({"logins": logins, "keytab": keytab})
+    }
+
+    /// Judges the logins that the previous program has described, and enters those that still
+    /// hold. Returns each id, with the reason if its connections have to be closed.
+    pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
+        let of_all = self.objection_to_keytab(&described["keytab"]);
+        let mut verdicts = BTreeMap::new();
+        for login in described["logins"].as_array().into_iter().flatten() {
+            let (Some(name), Some(id)) = (login["name"].as_str(), login["id"].as_str()) else {
+                continue;
+            };
+            let objection = of_all.or_else(|| self.objection(name, login));
+            if objection.is_none() {
+                unpoisoned(self.names.lock()).insert(name.to_owned());
+            }
+            let verdict: &mut Option<_> = verdicts.entry(id.to_owned()).or_default();
+            *verdict = verdict.or(objection);
+        }
+        verdicts
+    }
+
+    fn objection_to_keytab(&self, before: &Value) -> Option<&'static str> {
+        match &self.authority {
+            Authority::Nobody => Some("clients can no longer log in by SASL"),
+            Authority::Passwords(_) => (!before.is_null()).then_some("Kerberos is switched off"),
+            Authority::Keytab { .. } if before.is_null() => Some("logins now need Kerberos"),
+            Authority::Keytab { principal, .. } if before["principal"] != **principal => {
+                Some("the server has another Kerberos principal")
+            }
+            Authority::Keytab { keys, .. } => {
+                // A rotation appends keys, and tickets for the earlier ones stay valid.
+                let length = before["bytes"].as_u64().and_then(|bytes| bytes.try_into().ok());
+                let beginning = length.and_then(|length| keys.get(..length));
+                let has_keys = beginning.is_some_and(|beginning| before["hash"] == hash(beginning));
+                (!has_keys).then_some("the server's keytab has been replaced")
+            }
+        }
+    }
+
+    fn objection(&self, name: &str, login: &Value) -> Option<&'static str> {
+        match (login["password"].as_str(), self.hash(name)) {
+            (Some(_), None) => return Some("its SASL user has been removed"),
+            (Some(before), Some(now)) if before != now => {
+                return Some("its SASL user has another password");
+            }
+            _ => {}
+        }
+        match self.rights_of(name) {
+            Some((id, is_super)) if login["id"] == *id => {
+                (login["is_super"] != is_super).then_some("superUser has changed for it")
+            }
+            _ => Some("the rules for names no longer give it the same id"),
+        }
+    }
+
+    /// Returns the id of a name, and whether it is a superuser.
+    fn rights_of(&self, name: &str) -> Option<(Box<str>, bool)> {
+        let mut identities = self.scheme.identities(name).ok()?.into_iter();
+        Some((identities.next()?.id, identities.next().is_some()))
+    }
+
+    /// Returns the hash of a user's password.
+    fn hash(&self, name: &str) -> Option<String> {
+        let Authority::Passwords(users) = &self.authority else { return None };
+        users.password(name).map(|password| hash(password.as_bytes()))
+    }
+}
+
+fn hash(bytes: &[u8]) -> String {
+    STANDARD.encode(Sha256::digest(bytes))
+}
+
+struct Watched<A> {
+    acceptor: A,
+    book: Arc<LoginBook>,
+}
+
+impl<A: Acceptor> Acceptor for Watched<A> {
+    fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
+        let verdict = self.acceptor.step(token)?;
+        if let Verdict::Done(client) = &verdict {
+            unpoisoned(self.book.names.lock()).insert(client.name.clone());
+        }
+        Ok(verdict)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
+
+    fn book(authority: Authority, removes_host: bool, super_users: &[&str]) -> Arc<LoginBook> {
+        let mut rules = PrincipalRules::parse("", "A", Unmapped::WholeName).expect("no rules");
+        rules.removes_host = removes_host;
+        let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
+        LoginBook::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))
+    }
+
+    fn passwords(users: &str) -> Authority {
+        let text = format!(
+            "Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {users}; }};"
+        );
+        let file = JaasFile::read(text.as_bytes(), &|_| None).expect("valid");
+        let open = |login: &Login, _| match login {
+            Login::Digest(users) => Ok(Authority::Passwords(Arc::new(users.clone()))),
+            Login::Kerberos(_) => Err("no users"),
+        };
+        file.logins("Server").expect("the section").open(open).ok().expect("users")
+    }
+
+    fn keytab(principal: &str, keys: &str) -> Authority {
+        Authority::Keytab { principal: principal.to_owned(), keys: keys.into() }
+    }
+
+    /// Returns the objection of the second book to a login in the first.
+    fn objection(before: &LoginBook, name: &str, after: &LoginBook) -> &'static str {
+        before.names.lock().expect("no panic").insert(name.to_owned());
+        let (id, _) = before.rights_of(name).expect("an id");
+        let ids = BTreeSet::from([&*id]);
+        let verdict = after.judge(&before.describe(&ids))[&*id];
+        let is_entered = after.describe(&ids)["logins"] != json!([]);
+        assert_eq!(is_entered, verdict.is_none(), "the next reload has to know it");
+        verdict.unwrap_or("none")
+    }
+
+    #[test]
+    fn a_user_stays_while_password_and_rights_do() {
+        let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
+        for (authority, super_users, expected) in [
+            (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
+            (passwords(r#"user_a="9" user_b="2""#), &[], "another password"),
+            (passwords(r#"user_b="2""#), &[], "removed"),
+            (passwords(r#"user_a="1""#), &["a"], "superUser"),
+            (keytab("zk/h", "keys"), &[], "need Kerberos"),
+            (Authority::Nobody, &[], "no longer log in"),
+        ] {
+            let found = objection(&before, "a", &book(authority, false, super_users));
+            assert!(found.contains(expected), "{found:?} instead of {expected:?}");
+        }
+    }
+
+    #[test]
+    fn a_principal_stays_while_keys_and_its_id_do() {
+        for (name, authority, removes_host, expected) in [
+            ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
+            ("app@A", keytab("zk/h", "keys"), true, "none"),
+            ("app/h@A", keytab("zk/h", "keys"), true, "same id"),
+            ("app@A", keytab("zk/h", "other keys"), false, "replaced"),
+            ("app@A", keytab("zk/h", "key"), false, "replaced"),
+            ("app@A", keytab("zk/g", "keys"), false, "another Kerberos principal"),
+            ("app@A", passwords(r#"user_app="1""#), false, "switched off"),
+        ] {
+            let before = book(keytab("zk/h", "keys"), false, &[]);
+            let found = objection(&before, name, &book(authority, removes_host, &[]));
+            assert!(found.contains(expected), "{name}: {found:?} instead of {expected:?}");
+        }
+    }
+}
