@@ -112,6 +112,11 @@ pub fn path_of(file: &File) -> Option<PathBuf> {
     (cfg!(linux_calls) && path.exists()).then_some(path)
 }
 
+/// Returns whether [`path_of`] has made a path.
+pub fn is_path_of_file(path: &Path) -> bool {
+    path.starts_with("/proc/self/fd")
+}
+
 /// Sets the name that `ps` and `pgrep` know. Call this on the main thread.
 pub fn set_process_name(name: &OsStr) {
     if cfg!(linux_calls) {

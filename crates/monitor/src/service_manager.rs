@@ -5,7 +5,6 @@
 
 use log::warn;
 use std::env;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +31,7 @@ impl Manager {
         let name = env::var_os("NOTIFY_SOCKET")?;
         let bytes = name.as_encoded_bytes();
         let address = match bytes.strip_prefix(b"@") {
-            Some(abstract_name) => SocketAddr::from_abstract_name(abstract_name),
+            Some(abstract_name) => oxkeeper_kernel::sockets::abstract_address(abstract_name),
             None => SocketAddr::from_pathname(&name),
         };
         match address.and_then(|address| Ok(Self { socket: UnixDatagram::unbound()?, address })) {

@@ -3,7 +3,8 @@
 use crate::protected::{Protected, Protection};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
+use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_unacknowledged};
+use rustix::net::{RecvFlags, SendAncillaryBuffer};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
@@ -36,12 +37,12 @@ impl Read for Socket {
 impl Write for Socket {
     #[inline]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(rustix::net::send(&self.0, bytes, SendFlags::NOSIGNAL)?)
+        Ok(rustix::net::send(&self.0, bytes, SEND_FLAGS)?)
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let mut control = SendAncillaryBuffer::default();
-        Ok(rustix::net::sendmsg(&self.0, slices, &mut control, SendFlags::NOSIGNAL)?)
+        Ok(rustix::net::sendmsg(&self.0, slices, &mut control, SEND_FLAGS)?)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -127,7 +128,7 @@ impl Stream {
     /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
     /// would try for a quarter of an hour.
     pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        SockRef::from(&self.socket.0).set_tcp_user_timeout(Some(patience))
+        limit_unacknowledged(&self.socket.0, patience)
     }
 
     /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused

@@ -223,7 +223,7 @@ impl Handshaker {
     }
 
     fn run(mut self) {
-        if let Err(error) = rustix::process::nice(NICENESS) {
+        if let Err(error) = oxkeeper_kernel::threads::lower_priority(NICENESS) {
             debug!("The priority of TLS handshakes cannot be lowered: {error}");
         }
         let mut events = Events::with_capacity(EVENTS_PER_TURN);

@@ -583,19 +583,20 @@ fn log_options(config: &ServerConfig) {
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let shown = |files: Option<u64>| files.map_or("none".to_owned(), |files| files.to_string());
-    if limit.current == limit.maximum {
+    let highest = oxkeeper_kernel::resources::highest_file_limit();
+    if limit.current == highest {
         return;
     }
-    match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
+    match setrlimit(Resource::Nofile, Rlimit { current: highest, ..limit }) {
         Ok(()) => info!(
             "Open files: the limit of {} is raised to {}",
             shown(limit.current),
-            shown(limit.maximum)
+            shown(highest)
         ),
         Err(error) => warn!(
             "Open files: the limit of {} cannot be raised to {}: {error}",
             shown(limit.current),
-            shown(limit.maximum)
+            shown(highest)
         ),
     }
 }

@@ -1,12 +1,13 @@
 //! Prints a thread dump on standard output for SIGQUIT, as a JVM does for `kill -3`. The server
 //! continues.
 //!
-//! Names, states, processor time and system calls come from `/proc`. A dump must work when threads
-//! are blocked, so it waits for no lock.
+//! Names, states, processor time and system calls come from the kernel. A dump must work when
+//! threads are blocked, so it waits for no lock.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
 use oxkeeper_java_text::Zone;
+use oxkeeper_kernel::threads::{self, Thread};
 use oxkeeper_monitor::logging::Timestamp;
 use oxkeeper_monitor::version;
 use signal_hook::consts::SIGQUIT;
@@ -15,7 +16,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
-use std::{fs, process, thread};
+use std::{process, thread};
 
 /// The running server, if there is one.
 static SERVER: Mutex<Weak<Dispatcher>> = Mutex::new(Weak::new());
@@ -56,32 +57,6 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Signal Dispatch", "writes this"),
 ];
 
-/// The purpose of system calls.
-const CALLS: &[(libc::c_long, &str)] = &[
-    (libc::SYS_futex, "waits for work or a lock"),
-    (libc::SYS_epoll_pwait, "waits for sockets"),
-    #[cfg(target_arch = "x86_64")]
-    (libc::SYS_epoll_wait, "waits for sockets"),
-    #[cfg(target_arch = "x86_64")]
-    (libc::SYS_poll, "waits for a socket"),
-    (libc::SYS_ppoll, "waits for a socket"),
-    (libc::SYS_accept4, "waits for a connection"),
-    (libc::SYS_recvfrom, "waits for data"),
-    (libc::SYS_recvmsg, "waits for data"),
-    (libc::SYS_sendto, "sends"),
-    (libc::SYS_nanosleep, "sleeps until its next turn"),
-    (libc::SYS_clock_nanosleep, "sleeps until its next turn"),
-    (libc::SYS_fsync, "syncs a file to the disk"),
-    (libc::SYS_fdatasync, "syncs a file to the disk"),
-    (libc::SYS_fallocate, "takes or gives back disk space"),
-    (libc::SYS_ftruncate, "takes or gives back disk space"),
-    (libc::SYS_read, "reads"),
-    (libc::SYS_pread64, "reads"),
-    (libc::SYS_write, "writes"),
-    (libc::SYS_writev, "writes"),
-    (libc::SYS_pwrite64, "writes"),
-];
-
 /// Prints a dump for each SIGQUIT from now on.
 ///
 /// # Errors
@@ -110,19 +85,11 @@ fn dump() -> String {
         version::ZOOKEEPER,
         process::id()
     );
-    let mut threads: Vec<u32> = fs::read_dir("/proc/self/task")
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .collect();
-    threads.sort_unstable();
-    for thread in threads {
-        let of_thread = |name: &str| {
-            fs::read_to_string(format!("/proc/self/task/{thread}/{name}")).unwrap_or_default()
-        };
-        // A thread that has ended meanwhile is left out.
-        text.extend(describe(thread, &of_thread("stat"), &of_thread("syscall")));
+    let threads = threads::all();
+    if threads.is_empty() {
+        text.push_str("\nThis system does not list the threads of a process.\n");
     }
+    text.extend(threads.iter().map(describe));
     let server = unpoisoned(SERVER.lock()).upgrade();
     let state = server
         .map_or_else(|| "not serving yet, or no longer".to_owned(), |server| server.summary());
@@ -130,21 +97,8 @@ fn dump() -> String {
     text
 }
 
-/// Describes a thread from its files `stat` and `syscall` in `/proc`.
-fn describe(thread: u32, stat: &str, call: &str) -> Option<String> {
-    // The name is in parentheses, and may contain some itself.
-    let (head, rest) = stat.rsplit_once(')')?;
-    let name = if thread == process::id() { "main" } else { head.split_once('(')?.1 };
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    // Hundredths of a second on every Linux.
-    let ticks: u64 = fields.get(11..13)?.iter().filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
-    let state = match *fields.first()? {
-        "R" => "running",
-        "S" => "sleeping",
-        "D" => "waiting for a device",
-        "T" | "t" => "stopped",
-        _ => "ending",
-    };
+fn describe(Thread { id, name, processor_time, activity }: &Thread) -> String {
+    let name = if *id == process::id() { "main" } else { name };
     let purpose = match name {
         "main" => "starts the server, waits for the signal that stops it",
         _ => PURPOSES
@@ -152,56 +106,27 @@ fn describe(thread: u32, stat: &str, call: &str) -> Option<String> {
             .find(|(beginning, _)| name.starts_with(beginning))
             .map_or("helps", |(_, purpose)| purpose),
     };
-    let number =
-        call.split_whitespace().next().and_then(|number| number.parse::<libc::c_long>().ok());
-    let now = match number.map(|number| (number, CALLS.iter().find(|(known, _)| *known == number)))
-    {
-        Some((_, Some((_, doing)))) => format!("; {doing}"),
-        Some((number, None)) if number >= 0 => format!("; in system call {number}"),
-        _ => String::new(),
-    };
-    Some(format!(
-        "\n\"{name}\" tid={thread} cpu={}.{:02}s {state}{now}\n    {purpose}\n",
-        ticks / 100,
-        ticks % 100
-    ))
+    let seconds = processor_time.as_secs_f64();
+    format!("\n\"{name}\" tid={id} cpu={seconds:.2}s {activity}\n    {purpose}\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
-    fn a_thread_is_described_by_what_the_kernel_says() {
-        let stat = |name: &str, state: &str| {
-            format!("7 ({name}) {state} 1 1 1 0 -1 4194368 10 0 0 0 123 4 0 0 20 0 9 0 100 1 1")
-        };
-        let call = |number: libc::c_long| format!("{number} 0x0 0x0\n");
-        for (name, state, call, expected) in [
-            (
-                "SyncThread:0",
-                "D",
-                call(libc::SYS_fdatasync),
-                "\n\"SyncThread:0\" tid=7 cpu=1.27s waiting for a device; syncs a file to the \
-                 disk\n    writes and syncs",
-            ),
-            (
-                "a) b (c",
-                "R",
-                "running\n".to_owned(),
-                "\n\"a) b (c\" tid=7 cpu=1.27s running\n    helps\n",
-            ),
-            (
-                "NIOWorkerThread",
-                "S",
-                call(9999),
-                "sleeping; in system call 9999\n    serves connections",
-            ),
-            ("Watchdog", "S", String::new(), "sleeping\n    tells systemd"),
+    fn a_thread_is_described_with_its_purpose() {
+        let (own, other) = (process::id(), process::id() + 1);
+        for (id, name, shown, purpose) in [
+            (other, "SyncThread:0", "SyncThread:0", "writes and syncs"),
+            (other, "unknown", "unknown", "helps\n"),
+            (own, "oxkeeper", "main", "starts the server"),
         ] {
-            let described = describe(7, &stat(name, state), &call).unwrap();
-            assert!(described.contains(expected), "{described}");
+            let (processor_time, activity) = (Duration::from_millis(1270), "running".to_owned());
+            let described = describe(&Thread { id, name: name.into(), processor_time, activity });
+            let expected = format!("\n\"{shown}\" tid={id} cpu=1.27s running\n    {purpose}");
+            assert!(described.starts_with(&expected), "{described}");
         }
-        assert_eq!((describe(7, "", ""), describe(7, "7 (a) R 1", "")), (None, None));
     }
 }
