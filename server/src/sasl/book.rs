@@ -180,7 +180,7 @@ mod tests {
             Login::Digest(users) => Ok(Authority::Passwords(Arc::new(users.clone()))),
             Login::Kerberos(_) => Err("no users"),
         };
-        file.logins("Server").expect("the section").open(open).ok().expect("users")
+        file.logins("Server").expect("the section").open(open).expect("users")
     }
 
     fn keytab(principal: &str, keys: &str) -> Authority {

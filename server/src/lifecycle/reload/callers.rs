@@ -65,7 +65,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Greets callers from now on. `inherited` are the socket and the callers of an earlier program.
+    /// Greets callers from now on. `inherited` are an earlier program's socket and callers.
     pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();
         let listener = listener.or_else(|| exec::listen_for_callers().ok()).map(Arc::new);

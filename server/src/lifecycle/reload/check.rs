@@ -4,7 +4,7 @@
 //! of a start, writes no file, and prints its verdict. Question and verdict are JSON, to which
 //! later releases may only add.
 
-use super::origin::{CHECK_FLAG, Program};
+use super::origin::{CHECK_FLAG, Program, cannot_run};
 use super::ports::{self, Wanted};
 use super::{Orders, Refusal, parcel};
 use crate::operator::ports::ADMIN;
@@ -87,7 +87,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     let (mut command, mut output) = prepare()
         .map_err(|error| Refusal::Restart(format!("there is no file in memory: {error}")))?;
     let spawned = command.process_group(0).spawn();
-    let mut child = spawned.map_err(|error| broken(format!("cannot be run: {error}")))?;
+    let mut child = spawned.map_err(|error| cannot_run(program.path, &error))?;
     let ended = wait(&mut child, &output, orders);
     if ended.is_err() {
         // The group has the children of a script, too.

@@ -1,7 +1,7 @@
 //! The old program's steps: it has the new one checked, decides whether the clients bear the pause,
 //! leaves the leadership to another member, brings the clients to rest, and calls `execve`.
 
-use super::origin::Program;
+use super::origin::{Program, cannot_run};
 use super::parcel::{self, Left, Parcel};
 use super::{Load, Orders, Refusal, Reloader, Speed, admission, check};
 use crate::clients::reactor::{Reactor, SharedReactor};
@@ -481,7 +481,7 @@ impl Exec<'_> {
         let _output = io::stdout().lock();
         let error = self.program.replace(file.as_raw_fd(), kept);
         audit.iter().for_each(|audit| audit.started(true));
-        Refusal::Broken(format!("the program {path} cannot be run: {error}"))
+        cannot_run(self.program.path, &error)
     }
 }
 

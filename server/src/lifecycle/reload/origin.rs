@@ -36,7 +36,7 @@ impl Origin {
         let started_as = exec::started_as();
         let first = state.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
         if let Some(name) = first.as_deref().and_then(Path::file_name)
-            && started_as.as_ref().is_some_and(|path| path.starts_with("/proc/self/fd"))
+            && started_as.as_deref().is_some_and(exec::is_path_of_file)
         {
             // The kernel has named the process after the descriptor.
             exec::set_process_name(name);
@@ -80,9 +80,16 @@ impl Origin {
                 _file: file,
             })
         };
-        open().map_err(|error: io::Error| {
-            Refusal::Broken(format!("the program {} cannot be run: {error}", path.display()))
-        })
+        open().map_err(|error| cannot_run(path, &error))
+    }
+}
+
+/// Tells a wrong program from a process that lacks resources, which a restart would give back.
+pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
+    let reason = format!("the program {} cannot be run: {error}", program.display());
+    match error.raw_os_error() {
+        Some(libc::EAGAIN | libc::ENOMEM | libc::EMFILE | libc::ENFILE) => Refusal::Restart(reason),
+        _ => Refusal::Broken(reason),
     }
 }
 

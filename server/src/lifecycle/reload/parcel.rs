@@ -1,5 +1,5 @@
 //! What the server adds to the state of the state machines: descriptors, and what the new program
-//! compares its configuration with. It is JSON, in [`State::extra`](oxkeeper_replica::reload::State).
+//! compares its configuration with. It is JSON, in the field `extra` of that state.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -19,7 +19,8 @@ const START_MS: u64 = 50;
 /// Finding the leader, and catching up with it.
 const JOINING_MS: u64 = 100;
 /// A start that usually takes less time says little about the speed of a long one.
-const LEAST_TELLING_NS: u64 = 20_000_000;
+const LEAST_TELLING_NS: u64 = 50_000_000;
+const LEAST_PERCENT: u64 = 50;
 
 /// What a new program has to load.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,7 +72,11 @@ impl Speed {
     fn after(load: &Load, took: Duration) -> Self {
         match load.usual_ns() {
             ..LEAST_TELLING_NS => Self(100),
-            usual_ns => Self(took.as_nanos() as u64 * 100 / usual_ns),
+            usual_ns => {
+                // What every start costs must not be multiplied when the tree grows.
+                let took = took.saturating_sub(Duration::from_millis(START_MS));
+                Self((took.as_nanos() as u64 * 100 / usual_ns).max(LEAST_PERCENT))
+            }
         }
     }
 
@@ -88,7 +93,10 @@ mod tests {
     fn a_long_start_scales_the_estimate_and_a_short_one_does_not() {
         let load = |nodes| Load { nodes, ..Load::default() };
         let speed = |nodes, took_ms| Speed::after(&load(nodes), Duration::from_millis(took_ms));
-        assert_eq!(speed(1_000_000, 2000).pause_ms(&load(3_000_000), false), START_MS + 6000);
+        assert_eq!(
+            speed(1_000_000, START_MS + 2000).pause_ms(&load(3_000_000), false),
+            START_MS + 6000
+        );
         assert_eq!(speed(5, 2000).pause_ms(&load(3_000_000), true), START_MS + JOINING_MS + 1500);
     }
 }

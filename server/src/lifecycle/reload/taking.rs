@@ -26,6 +26,7 @@ use oxkeeper_proto::{Milestone, SessionId};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, State};
+use oxkeeper_replica::request::ConnId;
 use oxkeeper_store::session_notes::{Fact, Note};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Tail;
@@ -68,7 +69,7 @@ pub struct Taken {
     parcel: Parcel,
     /// Connections whose output has been ended.
     closed: Vec<(TcpStream, SessionId, SocketAddr)>,
-    kept: usize,
+    kept: Vec<(ConnId, SessionId)>,
     callers: Vec<UnixStream>,
     http: Pause,
     watchdog: Notifier,
@@ -132,7 +133,7 @@ impl Heritage {
             ports,
             locks,
             later_callers: listener.map(|listener| (listener, later)),
-            taken: Taken { parcel, closed, kept: 0, callers, http, watchdog },
+            taken: Taken { parcel, closed, kept: Vec::new(), callers, http, watchdog },
         })
     }
 
@@ -215,7 +216,7 @@ impl Heritage {
         let Self { mut state, sockets, admissions, deadlines: (end, thread), mut taken, .. } = self;
         drop(end);
         let _ = thread.join();
-        // After that thread's last look at the clock, so that nothing is adopted that it has closed.
+        // Later than that thread's last look at the clock, so nothing is adopted that it closed.
         let now = clock::now();
         let sockets = Arc::into_inner(sockets).expect("the thread has ended");
         let mut admitted = Vec::new();
@@ -263,7 +264,7 @@ impl Heritage {
                 unread: connection.unread,
                 unsent: connection.unsent,
             });
-            taken.kept += 1;
+            taken.kept.push((id, session));
         }
         for (_, session, peer) in taken.closed.iter().filter(|closed| closed.1 != SessionId::NONE) {
             let fact = Fact::Disconnected(*peer);
@@ -322,16 +323,27 @@ impl Taken {
         server.on_call.resume_endings(&parcel.endings);
         let serves = serves_within(RESULT_LIMIT);
         let mut text = format!(
-            "Reloaded after a pause of {} ms: {kept} connections kept, {} closed",
+            "Reloaded after a pause of {} ms: {} connections kept, {} closed",
             clock::now_ms().saturating_sub(parcel.paused_ms),
+            kept.len(),
             parcel.closed
         );
         info!("{text}");
-        let leaderless = "This member has found no leader since, and cannot keep its clients \
-                          without one: see its log";
-        for remark in
-            parcel.remarks.iter().map(String::as_str).chain((!serves).then_some(leaderless))
-        {
+        let mut remarks = parcel.remarks;
+        if !serves {
+            remarks.push("This member has not found its leader yet: see its log".to_owned());
+        }
+        let has_ended = |(id, session): &&(ConnId, SessionId)| {
+            let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());
+            let is_served = front.is_open(id.slot) && front.session(id.slot) == *session;
+            *session != SessionId::NONE && !is_served
+        };
+        // A member closes them if its leader answers too late, or sends a snapshot.
+        let ended = server.dispatcher.links.as_ref().map(|_| kept.iter().filter(has_ended).count());
+        if let Some(ended @ 1..) = ended {
+            remarks.push(format!("{ended} of the kept connections have ended since"));
+        }
+        for remark in remarks {
             warn!("Reload: {remark}");
             text = format!("{text}\n{remark}");
         }
