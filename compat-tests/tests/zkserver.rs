@@ -1,7 +1,8 @@
 //! Compares the original zkServer.sh, running Java 3.9.6, with ours: output and exit codes, with
 //! masked process ids, paths and times. The original's zkEnv.sh is replaced by one with the
 //! reference server's jars. The originals come from Debian's 3.8 and, if
-//! `cargo xtask prerequisites` could download it, 3.9.
+//! `cargo xtask prerequisites` could download it, 3.9. Also tests what only our scripts have: a
+//! reload, and the service's files of variables.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::ensemble::POLL;
+use oxkeeper_compat_tests::load::ReadSession;
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, class_path, four_letter, free_port, oxkeeper_program, serves,
     target_directory, workspace,
@@ -671,4 +673,169 @@ fn run_without(config: &Path) -> Outcome {
     let mut command = Command::new(oxkeeper_program());
     command.arg("preflight").arg(config);
     run(command, Path::new("/"), "")
+}
+
+/// Runs the unit's command with the packages' zkEnv.sh, after `text` was written to one of its
+/// files of variables. Returns the server's arguments and its variables.
+fn started_by_the_service(place: &Place, file: &str, text: &str) -> (Vec<String>, Vec<String>) {
+    let home = &place.home;
+    let script = fs::read_to_string(workspace().join("packaging/deb/zkEnv.sh")).expect("there");
+    let script = script.replace("/etc/default/", &format!("{}/", home.display()));
+    fs::write(home.join("bin/zkEnv.sh"), script).expect("writable");
+    // A function in the place of `exec` prints what the program would get.
+    let report = "exec() { shift; printf '%s\\0' \"$@\" ''; env -0; }; . \"$0\" \"$1\"";
+    let mut command = Command::new("bash");
+    command.args(["-c", report]);
+    command.arg(home.join("bin/zkServer.sh")).arg("start-foreground");
+    command.env_clear().env("PATH", "/usr/bin:/bin").env("OXKEEPER", "/bin/true");
+    command.env("ZOOCFGDIR", home.join("conf")).env("ZOO_LOG_DIR", home).env("known", "value");
+    fs::write(home.join(file), text).expect("writable");
+    let outcome = run(command, home, "");
+    fs::remove_file(home.join(file)).expect("written");
+    let (arguments, variables) =
+        outcome.output.split_once("\0\0").unwrap_or_else(|| panic!("{text:?}: {outcome:?}"));
+    let words = |text: &str| text.split('\0').map(str::to_owned).collect();
+    (words(arguments), words(variables))
+}
+
+/// Statements, and the value that each gives `V`. Those for systemd were compared with its parser.
+const ASSIGNMENTS: &[(&str, &str)] = &[
+    // Both read them alike.
+    ("V=warn", "warn"),
+    ("V=", ""),
+    ("  V=\"a b\"  ", "a b"),
+    ("V='a $b \"c\"'", "a $b \"c\""),
+    ("V=\"a \\\n b\nW=c d\"", "a  b\nW=c d"),
+    ("V=a#b", "a#b"),
+    ("V=a\\ b\\\\", "a b\\"),
+    // For systemd.
+    ("V=a b  c ", "a b  c"),
+    ("V = a", "a"),
+    ("V= a", "a"),
+    ("V\t=\t\"a \\\"b\\\" \\n \\$\"", "a \"b\" \\n $"),
+    ("V=a \\\n  b \\\n  c", "a   b   c"),
+    ("V=a b\r", "a b"),
+    ("V=a\r", "a"),
+    ("V=it's\nW=it's", "it's"),
+    ("V=a \"b\" 'c' $PATH `d`", "a \"b\" 'c' $PATH `d`"),
+    ("V=\"a\" 'b'", "ab"),
+    ("V=a;nothing", "a;nothing"),
+    ("V=a=1;b=2", "a=1;b=2"),
+    ("V=a=1 b=2", "a=1 b=2"),
+    ("V=a&b|c", "a&b|c"),
+    ("V=a>b", "a>b"),
+    ("V=^(a|b)$", "^(a|b)$"),
+    ("V=pa$word", "pa$word"),
+    ("V=\"Outer$Inner pa$$word $2y$10\"", "Outer$Inner pa$$word $2y$10"),
+    ("V=grüß dich", "grüß dich"),
+    ("; it's a comment\nV=a", "a"),
+    ("[Service]\ndon't edit\nV=a", "a"),
+    ("UID=7\nV=a b", "a b"),
+    // systemd would take the rest of the file for the value.
+    ("V=\"a b", "a b"),
+    // For a shell.
+    ("export V=\"a b\"", "a b"),
+    ("V=a; export V", "a"),
+    ("V=a # a comment, isn't it", "a"),
+    ("V=a W=b", "a"),
+    ("W=a; V=$W", "a"),
+    ("V=a\nV=\"$V b$UNSET\"", "a b"),
+    ("V=$known/${UNSET:-a b}", "value/a b"),
+    ("false && more=b\nV=a$more", "a"),
+    ("V=$(echo a b) # c", "a b"),
+    ("V=`echo a b`", "a b"),
+    ("V=$(false) || V=a", "a"),
+    ("V=a\"b c\"'d'", "ab cd"),
+    ("V=$'a\\tb'", "a\tb"),
+    ("W=(a b)\nV=${W[1]}", "b"),
+    ("declare V=a\nW=b c", "a"),
+    ("if false; then\n  V=a\nelse\n  V=b\nfi", "b"),
+    ("case a in\n  a) V=b\n  ;;\nesac", "b"),
+    ("read -r V <<END\nW=a b\nEND", "W=a b"),
+    ("export V=\"a\nW=b c\"", "a\nW=b c"),
+    ("export V=\"a\"\\\nW=b", "aW=b"),
+];
+
+#[test]
+fn every_variable_of_the_service_reaches_the_server_in_both_syntaxes() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let mut wrong = Vec::new();
+    for (number, (statement, value)) in ASSIGNMENTS.iter().enumerate() {
+        let file = ["zookeeper", "conf/environment", "oxkeeper"][number % 3];
+        // No statement may swallow what follows it.
+        let (_, variables) = started_by_the_service(&place, file, &format!("{statement}\nLAST=z"));
+        let mut found: Vec<&String> =
+            variables.iter().filter(|one| one.starts_with("V=") || *one == "LAST=z").collect();
+        found.sort();
+        if found != ["LAST=z", &format!("V={value}")] {
+            wrong.push(format!("{statement:?}: {found:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(!place.home.join("b").exists(), "a value was taken for a redirection");
+}
+
+#[test]
+fn flags_of_the_service_are_split_as_in_a_unit() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let cases: &[(&str, &[&str])] = &[
+        ("JAVA_OPTS=-Da=b -Dc=*", &["-Da=b", "-Dc=*"]),
+        ("JAVA_OPTS=-Da=\"b, c\"", &["-Da=b, c"]),
+        ("JAVA_OPTS=-Da='b c' \"-Dd=e f\" -Xmx1g", &["-Da=b c", "-Dd=e f", "-Xmx1g"]),
+        ("JAVA_OPTS=\"-Da='b c' -Dd=it's -De=\\d\"", &["-Da=b c", "-Dd=it's", "-De=\\d"]),
+        ("JAVA_OPTS='-Da=b\\ c'", &["-Da=b c"]),
+        ("JAVA_OPTS=-Da=b -Dc=d # -De=f", &["-Da=b", "-Dc=d"]),
+        ("JAVA_OPTS=-Da=b\nJAVA_OPTS=\"$JAVA_OPTS -Dc=pa$word\"", &["-Da=b", "-Dc=pa$word"]),
+        (
+            "JVMFLAGS=-De=f -Dg=h\nSERVER_JVMFLAGS=-verbose:gc -Dc=d\nJAVA_OPTS=-Da=b",
+            &["-Da=b", "-Dc=d", "-De=f", "-Dg=h"],
+        ),
+    ];
+    for (text, flags) in cases {
+        let (arguments, variables) = started_by_the_service(&place, "zookeeper", text);
+        // Two options for the log come first, and the class and the file last.
+        assert_eq!(&arguments[2..arguments.len() - 2], *flags, "{text:?}");
+        let others: Vec<&String> =
+            variables.iter().filter(|variable| variable.contains("JVMFLAGS=")).collect();
+        let expected = text.contains("-verbose").then_some("SERVER_JVMFLAGS= -verbose:gc");
+        assert_eq!(others, expected.as_slice(), "{text:?}");
+    }
+}
+
+#[test]
+fn a_reload_keeps_the_process_and_its_clients_or_says_why_not() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let address = (Ipv4Addr::LOCALHOST, place.port).into();
+    let reload = |variables: &[(&str, &str)], code: i32, text: &str| {
+        let outcome = place.script("zkServer.sh", &["reload"], variables);
+        let is_said = outcome.output.contains(text) || outcome.errors.contains(text);
+        assert!(outcome.code == Some(code) && is_said, "{code}, {text}: {outcome:?}");
+    };
+    reload(&[], 4, "no zookeeper to reload");
+    place.configure("zoo.cfg", "maxSessionTimeout=60000\n");
+    assert!(place.script("zkServer.sh", &["start"], &[]).output.contains("STARTED"));
+    place.wait_until_serving();
+    let mut client = ReadSession::open(address);
+    place.configure("zoo.cfg", "maxSessionTimeout=60000\n4lw.commands.whitelist=ruok\n");
+    reload(&[], 0, "... RELOADED\nReloaded after a pause of");
+    assert_eq!(four_letter(address, b"ruok").expect("an answer"), "imok");
+    assert_eq!(place.script("zkServer.sh", &["preflight"], &[]).code, Some(0));
+
+    // Without dataDir the script does not find the file with the id, as for a service.
+    fs::write(place.home.join("conf/zoo.cfg"), "tickTime=abc\n").expect("writable");
+    reload(&[], 1, "tickTime");
+    assert_eq!(place.script("zkServer.sh", &["preflight"], &[]).code, Some(2));
+    place.configure("zoo.cfg", "");
+    reload(&[("OXKEEPER", "/bin/true")], 1, "FAILED TO RELOAD");
+    assert!(client.exists("/zookeeper"));
+
+    // Like an earlier version, this process would end on the signal.
+    let mut other = ChildGuard::spawn(Command::new("cat").stdin(Stdio::piped()));
+    fs::write(place.home.join("other.pid"), other.id().to_string()).expect("writable");
+    reload(&[("ZOOPIDFILE", "other.pid")], 3, "cannot be reloaded");
+    drop(other.stdin.take());
+    assert!(other.wait_for_exit().success(), "it has got a signal");
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts, stops and looks at a server: `zkServer.sh start [zoo.cfg]`.
+# Starts, stops, reloads and looks at a server: `zkServer.sh start [zoo.cfg]`.
 #
 # Linked to from elsewhere it finds its neighbours only through ZOOBINDIR; call it by its path.
 
@@ -44,6 +44,13 @@ JVMFLAGS="${JVMFLAGS//$'\r'/}"
 # They stand on the command line from here on; the program would read them from the environment a second time.
 unset SERVER_JVMFLAGS
 export -n JVMFLAGS
+if declare -F split_flags >/dev/null; then
+  # The packages' zkEnv.sh splits them as a unit of systemd does.
+  split_flags "$JVMFLAGS"
+else
+  # At blanks, as the original does.
+  flags=($JVMFLAGS)
+fi
 
 # A bare name lies in the configuration directory, a path is taken as it is.
 if [ -n "$2" ]; then
@@ -110,18 +117,39 @@ _ZOO_DAEMON_OUT="$ZOO_LOG_DIR/zookeeper-$USER-server-$HOSTNAME.out"
 
 # Level and appenders, as Debian's service and the scripts up to 3.7 take them. The console stays: its readers, the .out file and
 # systemd's journal, were there before.
-if [ -n "$ZOO_LOG4J_PROP" ]; then
-  ZOO_LOG4J_PROP="-Dzookeeper.root.logger=$ZOO_LOG4J_PROP,CONSOLE"
-fi
+root_logger="${ZOO_LOG4J_PROP:+-Dzookeeper.root.logger=$ZOO_LOG4J_PROP,CONSOLE}"
 
-# $JVMFLAGS is split at blanks, as it always was.
-server=("$OXKEEPER" $ZOO_DATADIR_AUTOCREATE "-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" ${ZOO_LOG4J_PROP:+"$ZOO_LOG4J_PROP"} $JVMFLAGS "$ZOOMAIN" "$ZOOCFG")
+options=($ZOO_DATADIR_AUTOCREATE "-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" ${root_logger:+"$root_logger"} "${flags[@]}")
+server=("$OXKEEPER" "${options[@]}" "$ZOOMAIN" "$ZOOCFG")
 
 # Whether a running process has this file as its output.
 is_written_to() {
   for descriptor in /proc/[0-9]*/fd/1; do
     [ "$descriptor" -ef "$1" ] && return 0
   done
+  return 1
+}
+
+# Prints the id of the server that runs with this configuration. One that runs in the foreground, as a service does, has no file
+# with its id, and a broken zoo.cfg does not tell where that file is.
+find_server() {
+  local file process word last
+  if is_running "$ZOOPIDFILE"; then
+    cat "$ZOOPIDFILE"
+    return
+  fi
+  while read -r file; do
+    process="${file%/cmdline}" last=""
+    while IFS= read -r -d '' word; do last="$word"; done 2>/dev/null <"$file"
+    case "$last" in
+      /*) last="$process/root$last" ;;
+      *) last="$process/cwd/$last" ;;
+    esac
+    if [ "$last" -ef "$ZOOCFG" ]; then
+      echo "${process#/proc/}"
+      return
+    fi
+  done < <(grep -s -l -z -x -F "$ZOOMAIN" /proc/[0-9]*/cmdline)
   return 1
 }
 
@@ -159,7 +187,7 @@ case $1 in
     fi
     ;;
   print-cmd)
-    echo "\"$OXKEEPER\" $ZOO_DATADIR_AUTOCREATE -Dzookeeper.log.dir=\"$ZOO_LOG_DIR\" -Dzookeeper.log.file=\"$ZOO_LOG_FILE\" $ZOO_LOG4J_PROP $JVMFLAGS $ZOOMAIN \"$ZOOCFG\" > \"$_ZOO_DAEMON_OUT\" 2>&1 < /dev/null"
+    echo "\"$OXKEEPER\" $ZOO_DATADIR_AUTOCREATE -Dzookeeper.log.dir=\"$ZOO_LOG_DIR\" -Dzookeeper.log.file=\"$ZOO_LOG_FILE\" $root_logger $JVMFLAGS $ZOOMAIN \"$ZOOCFG\" > \"$_ZOO_DAEMON_OUT\" 2>&1 < /dev/null"
     ;;
   stop)
     echo -n "Stopping zookeeper ... "
@@ -185,10 +213,37 @@ case $1 in
     sleep 3
     "$0" "${config_option[@]}" start "$@"
     ;;
+  reload)
+    echo -n "Reloading zookeeper ... "
+    if ! pid="$(find_server)"; then
+      echo "no zookeeper to reload (none runs with $ZOOCFG, or it belongs to another user)"
+      exit 4
+    fi
+    # The program sends the signal only to a server that says it can reload. Any other would end on it.
+    result="$("$OXKEEPER" reload --pid "$pid" 2>&1)"
+    code=$?
+    if [ "$code" = 0 ] && [[ $result == Reloaded* ]]; then
+      printf 'RELOADED\n%s\n' "$result"
+      exit 0
+    fi
+    echo "FAILED TO RELOAD"
+    echo "${result:-$OXKEEPER has no answer, and seems to be broken}" >&2
+    case "$code" in
+      3 | 4 | 5) exit "$code" ;;
+      *) exit 1 ;;
+    esac
+    ;;
+  preflight)
+    definitions=()
+    for option in "${options[@]}"; do
+      [[ $option != -D?*=* ]] || definitions+=("$option")
+    done
+    exec "$OXKEEPER" preflight --offline "${definitions[@]}" -- "$ZOOCFG"
+    ;;
   status)
     echo "$clientPortReport"
     [ -n "$clientPort" ] || exit 1
-    STAT="$("$OXKEEPER" $CLIENT_JVMFLAGS $JVMFLAGS org.apache.zookeeper.client.FourLetterWordMain "$clientPortAddress" "$clientPort" srvr "$isSSL" 2>/dev/null | grep Mode)"
+    STAT="$("$OXKEEPER" $CLIENT_JVMFLAGS "${flags[@]}" org.apache.zookeeper.client.FourLetterWordMain "$clientPortAddress" "$clientPort" srvr "$isSSL" 2>/dev/null | grep Mode)"
     if [ -z "$STAT" ]; then
       if [ "$isSSL" = "true" ]; then
         echo " "
