@@ -37,6 +37,8 @@ pub struct Conversation {
     pub names: Names,
     pub transcript: Vec<String>,
     pub connections: BTreeMap<String, OpenConnection>,
+    /// Runs whenever bytes have been sent on an open connection, before the replies are read.
+    pub interlude: Box<dyn FnMut() + Send + Sync>,
     /// Sessions without a connection, by the name that the script gave them.
     kept: BTreeMap<String, (i64, Vec<u8>)>,
     /// Sessions that are not known to have ended, oldest first.
@@ -60,6 +62,7 @@ impl Conversation {
             names: Names::new(0),
             transcript: Vec::new(),
             connections: BTreeMap::new(),
+            interlude: Box::new(|| {}),
             kept: BTreeMap::new(),
             unfinished: Vec::new(),
             missing: 0,
@@ -265,6 +268,7 @@ impl Conversation {
             return vec![None; requests.len()];
         };
         open.connection.send(&bytes);
+        (self.interlude)();
         let replies: Vec<Option<Reply>> =
             requests.iter().map(|(_, request)| self.reply(name, request.op)).collect();
         let of_lists = requests
@@ -294,6 +298,7 @@ impl Conversation {
         self.note(format!("> {name} {label}"));
         if let Some(open) = self.connections.get_mut(name) {
             open.connection.send(bytes);
+            (self.interlude)();
         }
     }
 

@@ -25,6 +25,7 @@ pub mod load;
 pub mod mask;
 pub mod network;
 pub mod random;
+pub mod reload;
 pub mod scripts;
 mod shared_classes;
 pub mod small_disk;

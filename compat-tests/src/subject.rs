@@ -159,6 +159,8 @@ pub struct Server {
     pub port: u16,
     /// Holds zoo.cfg, the log and, unless the options say otherwise, `data`.
     pub directory: PathBuf,
+    /// The path by which our server is started, in place of [`oxkeeper_program`].
+    pub program: Option<PathBuf>,
     owned: Option<TemporaryDirectory>,
     child: Option<ChildGuard>,
 }
@@ -207,6 +209,7 @@ impl Server {
             options: options.clone(),
             port,
             directory: directory.to_owned(),
+            program: None,
             owned: None,
             child: None,
         };
@@ -249,7 +252,7 @@ impl Server {
     /// The command that starts this server, without the program's arguments.
     pub fn command(&self) -> Command {
         let program = if self.subject == Subject::Oxkeeper {
-            oxkeeper_program()
+            self.program.clone().unwrap_or_else(oxkeeper_program)
         } else {
             PathBuf::from("java")
         };

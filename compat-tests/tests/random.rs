@@ -1,9 +1,18 @@
 //! Random operations: compares Java 3.9.6 and another server, each running concurrently in turn.
+//! Our server is reloaded meanwhile, which must not show in any reply or event.
 //! `OXKEEPER_OPERATIONS` and `OXKEEPER_SEED` select the number and the seed.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::random::{Reached, compare, table};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
-use oxkeeper_testkit::seed;
+use oxkeeper_compat_tests::reload::reload_if_possible;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, applied_zxid};
+use oxkeeper_testkit::{SetOnDrop, seed};
+
+/// Transactions between two reloads. Each reload gives the sessions their whole timeout again, so
+/// reloads by the clock could keep a session from expiring.
+const TRANSACTIONS_PER_RELOAD: i64 = 300;
 
 /// Combinations of operation, flag and error that 20,000 operations reach on Java. A missing one
 /// fails the run.
@@ -17,12 +26,37 @@ fn options() -> Options {
     Options::usual().property("zookeeper.extendedTypesEnabled", "true")
 }
 
+/// Reloads a server as its history grows, until `stop` is set. Returns the number of reloads.
+fn keep_reloading(server: &Server, stop: &AtomicBool) -> usize {
+    let (mut reloads, mut due) = (0, TRANSACTIONS_PER_RELOAD);
+    loop {
+        POLL.until("more transactions", || {
+            stop.load(Ordering::Relaxed) || applied_zxid(server.address()) >= Some(due)
+        });
+        if stop.load(Ordering::Relaxed) {
+            return reloads;
+        }
+        reloads += usize::from(reload_if_possible(server.process_id()));
+        due = applied_zxid(server.address()).unwrap_or(due) + TRANSACTIONS_PER_RELOAD;
+    }
+}
+
 /// Runs all operations concurrently on `free`, then in the same order on `replay`.
 fn run(free: Subject, replay: Subject) -> Reached {
     let (seed, operations) = (seed(), number("OXKEEPER_OPERATIONS", 20_000));
     let (free_server, replay_server) =
         (Server::start(free, &options()), Server::start(replay, &options()));
-    match compare(&free_server, &replay_server, seed, operations as usize) {
+    let ours =
+        [&free_server, &replay_server].into_iter().find(|one| one.subject == Subject::Oxkeeper);
+    let stop = AtomicBool::new(false);
+    let (compared, reloads) = std::thread::scope(|scope| {
+        let reloader = ours.map(|server| scope.spawn(|| keep_reloading(server, &stop)));
+        let guard = SetOnDrop(&stop);
+        let compared = compare(&free_server, &replay_server, seed, operations as usize);
+        drop(guard);
+        (compared, reloader.map(|thread| thread.join().expect("no reload has failed")))
+    });
+    match compared {
         Err(difference) => panic!("{free} concurrent, {replay} in order: {difference}"),
         Ok(outcome) => {
             println!(
@@ -33,6 +67,8 @@ fn run(free: Subject, replay: Subject) -> Reached {
                 table(&outcome.reached)
             );
             assert!(outcome.events > 0, "no watch was triggered");
+            println!("reloads: {reloads:?}");
+            assert_ne!(reloads, Some(0), "the server was never reloaded");
             outcome.reached
         }
     }

@@ -1,13 +1,44 @@
 //! The scripted conversations: compares every reply and event of Java 3.9.6 and another server.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::reload::reload_if_possible;
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::{Server, Subject};
+use oxkeeper_testkit::{Rng, seed};
+
+/// Whether the server is reloaded in the middle of the scripts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reloads {
+    Never,
+    AtRandom,
+}
+
+/// Number of reloads that the server has carried out.
+static RELOADS: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns an interlude that reloads the server after one of a script's first steps, and then ever
+/// more rarely: some scripts have thousands. With `OXKEEPER_CASES=all` it keeps its pace.
+fn reloading(server: &Server, script: &Script) -> Box<dyn FnMut() + Send + Sync> {
+    let growth = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 1 } else { 6 };
+    let of_name =
+        script.name.bytes().fold(seed(), |sum, byte| sum.rotate_left(5) ^ u64::from(byte));
+    let (process, mut random, mut span) = (server.process_id(), Rng::with_seed(of_name), 10_usize);
+    let mut steps_left = random.usize(1..span);
+    Box::new(move || {
+        steps_left -= 1;
+        if steps_left == 0 {
+            RELOADS.fetch_add(usize::from(reload_if_possible(process)), Ordering::Relaxed);
+            span *= growth;
+            steps_left = random.usize(1..span);
+        }
+    })
+}
 
 /// Runs the scripts of one configuration on one subject, in order, and returns their transcripts.
-fn run(subject: Subject, setup: Setup, chosen: &[Script]) -> Vec<Vec<String>> {
+fn run(subject: Subject, setup: Setup, chosen: &[Script], reloads: Reloads) -> Vec<Vec<String>> {
     let mut server = None;
     chosen
         .iter()
@@ -19,6 +50,12 @@ fn run(subject: Subject, setup: Setup, chosen: &[Script]) -> Vec<Vec<String>> {
                 Server::start_prepared(subject, &setup.options(), |at| setup.prepare(at))
             });
             let mut client = Conversation::begin(server.address());
+            // The scripts that wait for the server's checks have timed their steps by them.
+            if reloads == Reloads::AtRandom
+                && !matches!(setup, Setup::Reaping | Setup::ReapingUnused)
+            {
+                client.interlude = reloading(server, script);
+            }
             let start = std::time::Instant::now();
             (script.run)(&mut client);
             client.finish();
@@ -53,18 +90,20 @@ fn reference_transcripts() -> &'static Vec<Vec<Vec<String>>> {
     JUDGED.get_or_init(|| {
         chosen_scripts()
             .iter()
-            .map(|(setup, chosen)| run(Subject::Java39, *setup, chosen))
+            .map(|(setup, chosen)| run(Subject::Java39, *setup, chosen, Reloads::Never))
             .collect()
     })
 }
 
 /// Compares every script on the reference server and on `subject`; `must_differ` selects scripts
 /// that must differ.
-fn compare(subject: Subject, must_differ: impl Fn(&Script) -> bool) {
+fn compare(subject: Subject, reloads: Reloads, must_differ: impl Fn(&Script) -> bool) {
     let mut report = String::new();
     let (mut steps, mut scripts_run) = (0, 0);
-    let others: Vec<_> =
-        chosen_scripts().iter().map(|(setup, chosen)| run(subject, *setup, chosen)).collect();
+    let others: Vec<_> = chosen_scripts()
+        .iter()
+        .map(|(setup, chosen)| run(subject, *setup, chosen, reloads))
+        .collect();
     for (((setup, chosen), transcripts), other) in
         chosen_scripts().iter().zip(reference_transcripts()).zip(&others)
     {
@@ -105,14 +144,14 @@ fn shown() -> usize {
 #[test]
 #[ignore = "waits for cargo xtask soak: Java against itself"]
 fn java_39_is_like_itself() {
-    compare(Subject::Java39, |_| false);
+    compare(Subject::Java39, Reloads::Never, |_| false);
 }
 
 /// `UNLIKE_38` lists what 3.8.0 does differently.
 #[test]
 #[ignore = "waits for cargo xtask soak: Java against itself"]
 fn java_38_differs_where_recorded() {
-    compare(Subject::Java38, |script| {
+    compare(Subject::Java38, Reloads::Never, |script| {
         scripts::UNLIKE_38.iter().any(|(_, names)| names.contains(&script.name))
     });
 }
@@ -127,7 +166,19 @@ const KNOWN: &[(&str, &str)] = &[
     ("edges: the version after -2", "versions skip -1, as in ZooKeeper 3.10"),
 ];
 
+fn is_known_to_differ(script: &Script) -> bool {
+    KNOWN.iter().any(|(name, _)| *name == script.name)
+}
+
 #[test]
 fn oxkeeper_is_like_java_39() {
-    compare(Subject::Oxkeeper, |script| KNOWN.iter().any(|(name, _)| *name == script.name));
+    compare(Subject::Oxkeeper, Reloads::Never, is_known_to_differ);
+}
+
+#[test]
+fn oxkeeper_with_reloads_is_like_java_39() {
+    compare(Subject::Oxkeeper, Reloads::AtRandom, is_known_to_differ);
+    let reloads = RELOADS.load(Ordering::Relaxed);
+    println!("{reloads} reloads");
+    assert!(reloads > 0, "every reload was refused");
 }

@@ -1,0 +1,170 @@
+//! The packaged service under systemd, with a connected client: its settings, `systemctl reload`,
+//! and what an upgrade of the packages does to it.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::subject::{four_letter, serves};
+use oxkeeper_compat_tests::wire::{op, request};
+
+use super::Root;
+
+const UPGRADE: &str = "dpkg -i /root/oxkeeper-bin_*.deb /root/oxkeeper_*.deb 2>&1";
+const BREAK: &str = "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> \
+                     /etc/zookeeper/conf/zoo.cfg";
+const REPAIR: &str = "cat /root/right > /etc/zookeeper/conf/zoo.cfg";
+
+/// What a command does to the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    /// The same process runs the same program, and has kept its client.
+    None,
+    /// The same process has kept its client, and was reloaded.
+    Reload,
+    /// Another process runs.
+    Restart,
+}
+
+struct Service<'a> {
+    root: &'a Root,
+    address: SocketAddr,
+}
+
+impl Service<'_> {
+    /// Runs a script, checks its effect and a part of its output, and returns its exit code.
+    #[track_caller]
+    fn expect(&self, script: &str, expected: Effect, text: &str) -> Option<i32> {
+        let root = self.root;
+        let mut client = ReadSession::open(self.address);
+        // The counters of `srvr` begin anew with each program.
+        let ping = request::read(op::EXISTS, "/", false);
+        client.ask(&vec![ping.clone(); 1000]);
+        let process = root.property("MainPID");
+        let outcome = root.run(script);
+        root.until("the service", || {
+            root.property("ActiveState") == "active" && serves(self.address)
+        });
+        let state = four_letter(self.address, b"srvr").expect("an answer");
+        let received = state.lines().find_map(|line| line.strip_prefix("Received: "));
+        let is_new = received.expect("a counter").parse::<u64>().expect("a number") < 1000;
+        let is_kept = client.try_ask(&[ping, request::bare(op::CLOSE_SESSION)]).is_some();
+        let effect = match (root.property("MainPID") == process, is_kept, is_new) {
+            (true, true, false) => Effect::None,
+            (true, true, true) => Effect::Reload,
+            (false, false, _) => Effect::Restart,
+            other => panic!("{script}: process and client kept, new: {other:?}; {outcome:?}"),
+        };
+        assert!(effect == expected && outcome.output.contains(text), "{effect:?}: {outcome:?}");
+        outcome.code
+    }
+
+    /// As [`Service::expect`], for a script that must succeed.
+    #[track_caller]
+    fn must(&self, script: &str, expected: Effect, text: &str) {
+        assert_eq!(self.expect(script, expected, text), Some(0), "{script}");
+    }
+
+    fn runs_the_installed_program(&self) -> bool {
+        let process = self.root.property("MainPID");
+        self.root.run(&format!("test /proc/{process}/exe -ef /usr/bin/oxkeeper")).code == Some(0)
+    }
+}
+
+/// The service must be running, and its two packages must lie in `/root`.
+pub fn reloads_as_a_service(root: &Root, port: u16) {
+    let service = Service { root, address: (Ipv4Addr::LOCALHOST, port).into() };
+    root.must(
+        "cp /etc/zookeeper/conf/zoo.cfg /root/first; echo maxSessionTimeout=60000 >> \
+         /etc/zookeeper/conf/zoo.cfg; systemctl restart oxkeeper",
+    );
+    reloads(&service);
+    upgrades(&service);
+    takes_new_settings(&service);
+    root.must("cat /root/first > /etc/zookeeper/conf/zoo.cfg; systemctl restart oxkeeper");
+}
+
+fn reloads(service: &Service) {
+    let root = service.root;
+    root.must("echo 4lw.commands.whitelist=srvr,ruok >> /etc/zookeeper/conf/zoo.cfg");
+    service.must("systemctl reload oxkeeper", Effect::Reload, "");
+    assert_eq!(four_letter(service.address, b"ruok").expect("an answer"), "imok");
+    service.must("/usr/share/zookeeper/bin/zkServer.sh reload", Effect::Reload, "RELOADED");
+    root.must(BREAK);
+    assert_ne!(service.expect("systemctl reload oxkeeper", Effect::None, ""), Some(0));
+    root.must(REPAIR);
+}
+
+fn upgrades(service: &Service) {
+    let root = service.root;
+    for packages in [UPGRADE, "dpkg -i /root/oxkeeper-bin_*.deb 2>&1"] {
+        service.must(packages, Effect::Reload, "oxkeeper: Reloaded");
+        assert!(service.runs_the_installed_program());
+    }
+    root.must(BREAK);
+    service.must(UPGRADE, Effect::None, "tickTime");
+    root.must(REPAIR);
+    for program in ["/bin/true", "/bin/false", "/etc/passwd"] {
+        let script = format!(
+            "install -m 755 {program} /usr/bin/new; mv /usr/bin/new /usr/bin/oxkeeper; \
+             dpkg-reconfigure oxkeeper 2>&1"
+        );
+        service.must(&script, Effect::None, "the earlier version is still running");
+    }
+    let policy = |denied: &str| {
+        format!(
+            "printf '#!/bin/sh\\ncase $2 in {denied}) exit 101; esac\\n' > /usr/sbin/policy-rc.d; \
+             chmod 755 /usr/sbin/policy-rc.d; {UPGRADE}; rm /usr/sbin/policy-rc.d"
+        )
+    };
+    service.must(&policy("*"), Effect::None, "forbids a restart");
+    service.must(&policy("reload"), Effect::Restart, "forbids a reload");
+
+    // The units of earlier versions leave no note. They are not restarted into a wrong zoo.cfg.
+    root.must(&format!("rm -r /run/oxkeeper; {BREAK}"));
+    service.must(UPGRADE, Effect::None, "tickTime");
+    root.must(REPAIR);
+    service.must(UPGRADE, Effect::Restart, "cannot reload");
+
+    // The server itself asks for a restart.
+    root.must(
+        "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo dataDir=/var/lib/zookeeper/other >> \
+         /etc/zookeeper/conf/zoo.cfg",
+    );
+    service.must(UPGRADE, Effect::Restart, "dataDir");
+    root.must(&format!("{REPAIR}; systemctl stop oxkeeper; rm -r /var/lib/zookeeper/other"));
+    root.must("/usr/share/oxkeeper/after-upgrade");
+    assert_eq!(root.property("ActiveState"), "inactive");
+    root.must("systemctl start oxkeeper");
+}
+
+fn takes_new_settings(service: &Service) {
+    let root = service.root;
+    let unit = "/run/systemd/system/oxkeeper.service.d";
+    root.must(&format!(
+        "mkdir -p {unit}; printf '[Service]\\n# Nothing.\\nNice=1\\n' > {unit}/nice.conf"
+    ));
+    service.must(UPGRADE, Effect::Restart, "its unit or its environment has changed");
+    root.must(&format!("echo '# A comment.' >> {unit}/nice.conf"));
+    service.must(UPGRADE, Effect::Reload, "");
+    root.must(&format!("rm {unit}/nice.conf; systemctl daemon-reload; systemctl restart oxkeeper"));
+
+    let file = root.path.join("etc/default/zookeeper");
+    let earlier = fs::read(&file).ok();
+    fs::write(&file, "; For systemd.\nJVMFLAGS=-Da=b -Dc=\"d e\"\nTZ = Asia/Tokyo\n")
+        .expect("writable");
+    service.must(UPGRADE, Effect::Restart, "its unit or its environment has changed");
+    root.must("chown root:root /etc/default/zookeeper; chmod 600 /etc/default/zookeeper");
+    for command in ["restart", "reload"] {
+        root.must(&format!("systemctl {command} oxkeeper"));
+        let process = root.property("MainPID");
+        let given = root.must(&format!("cat /proc/{process}/cmdline /proc/{process}/environ"));
+        for wanted in ["\0-Da=b\0-Dc=d e\0", "\0TZ=Asia/Tokyo\0"] {
+            assert!(given.contains(wanted), "{command}: {wanted:?} in {given:?}");
+        }
+    }
+    match earlier {
+        Some(bytes) => fs::write(&file, bytes).expect("writable"),
+        None => fs::remove_file(&file).expect("written"),
+    }
+}

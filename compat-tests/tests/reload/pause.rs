@@ -1,0 +1,54 @@
+//! Holds a reload at the moment when the old program is gone and the new one has not begun.
+//!
+//! The program on the disk is replaced by a script that runs the real one. Only when it finds
+//! itself in the server's own process, and not in that of the check, it first waits for a line
+//! from a named pipe.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::thread::JoinHandle;
+
+use oxkeeper_compat_tests::reload::{Installation, try_reload};
+use oxkeeper_compat_tests::subject::{Server, oxkeeper_program};
+use oxkeeper_compat_tests::tools::Outcome;
+
+pub struct Pause {
+    gate: PathBuf,
+    command: JoinHandle<Outcome>,
+}
+
+impl Pause {
+    /// Begins a reload, and waits until the old program is gone.
+    pub fn begin(server: &Server, installation: &Installation) -> Pause {
+        let [gate, reached] =
+            ["gate", "reached"].map(|name| installation.path.with_file_name(name));
+        for earlier in [&gate, &reached] {
+            let _ = fs::remove_file(earlier);
+        }
+        assert!(Command::new("mkfifo").arg(&gate).status().expect("mkfifo runs").success());
+        let process = server.process_id();
+        let script = format!(
+            "#!/bin/bash\nif [ $$ = {process} ]; then : >{reached:?}; read -r _ <{gate:?}; fi\n\
+             exec -a \"$0\" {:?} \"$@\"\n",
+            oxkeeper_program()
+        );
+        installation.write(script.as_bytes(), 0o755);
+        let command = std::thread::spawn(move || try_reload(process));
+        server.wait_until("the pause", || reached.exists() || command.is_finished());
+        assert!(reached.exists(), "{:?}\n{}", command.join(), server.log_tail());
+        installation.link(&oxkeeper_program());
+        Pause { gate, command }
+    }
+
+    /// Lets the new program begin, and returns the result of the reload.
+    pub fn end(self) -> Outcome {
+        fs::write(&self.gate, "\n").expect("the script reads it");
+        self.outcome()
+    }
+
+    /// Waits for the result of the reload.
+    pub fn outcome(self) -> Outcome {
+        self.command.join().expect("no panic")
+    }
+}
