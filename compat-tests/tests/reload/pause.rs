@@ -10,22 +10,20 @@ use std::process::Command;
 use std::thread::JoinHandle;
 
 use oxkeeper_compat_tests::reload::{Installation, try_reload};
-use oxkeeper_compat_tests::subject::{Server, oxkeeper_program};
+use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_program};
 use oxkeeper_compat_tests::tools::Outcome;
 
 pub struct Pause {
     gate: PathBuf,
     command: JoinHandle<Outcome>,
+    _directory: TemporaryDirectory,
 }
 
 impl Pause {
     /// Begins a reload, and waits until the old program is gone.
     pub fn begin(server: &Server, installation: &Installation) -> Pause {
-        let [gate, reached] =
-            ["gate", "reached"].map(|name| installation.path.with_file_name(name));
-        for earlier in [&gate, &reached] {
-            let _ = fs::remove_file(earlier);
-        }
+        let directory = TemporaryDirectory::new();
+        let [gate, reached] = ["gate", "reached"].map(|name| directory.path.join(name));
         assert!(Command::new("mkfifo").arg(&gate).status().expect("mkfifo runs").success());
         let process = server.process_id();
         let script = format!(
@@ -38,7 +36,7 @@ impl Pause {
         server.wait_until("the pause", || reached.exists() || command.is_finished());
         assert!(reached.exists(), "{:?}\n{}", command.join(), server.log_tail());
         installation.link(&oxkeeper_program());
-        Pause { gate, command }
+        Pause { gate, command, _directory: directory }
     }
 
     /// Lets the new program begin, and returns the result of the reload.

@@ -64,7 +64,7 @@ fn a_broken_configuration_leaves_the_old_server_running() {
         (&[("clientPort", &taken_port)], BROKEN, &taken_port),
         (&[("secureClientPort", "0"), ("ssl.keyStore.location", "/none.pem")], BROKEN, "/none.pem"),
         (&[("dataDir", &elsewhere)], RESTART_INSTEAD, "dataDir"),
-        (&[("dataLogDir", &elsewhere)], RESTART_INSTEAD, "dataLogDir"),
+        (&[("dataLogDir", &elsewhere)], BROKEN, "move the files"),
     ];
     for (lines, code, reason) in cases {
         configure(server, lines);
