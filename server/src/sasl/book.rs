@@ -165,7 +165,7 @@ mod tests {
     use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
 
     fn book(authority: Authority, removes_host: bool, super_users: &[&str]) -> Arc<LoginBook> {
-        let mut rules = PrincipalRules::parse("", "A", Unmapped::WholeName).expect("no rules");
+        let mut rules = PrincipalRules::parse("DEFAULT", "A", Unmapped::WholeName).expect("valid");
         rules.removes_host = removes_host;
         let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
         LoginBook::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))

@@ -43,7 +43,7 @@ impl Outcome {
                 EXIT_BROKEN,
                 "\nThe server goes on as it was. Correct this first: a restart would fail",
             ),
-            Refusal::Restart(_) => {
+            Refusal::Restart(_) | Refusal::Busy(_) => {
                 (EXIT_RESTART, "\nThe server goes on as it was. Restart it instead")
             }
             Refusal::Stopped => (EXIT_NO_RESULT, ""),
@@ -150,7 +150,7 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
         ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
             EXIT_RESTART,
             format!(
-                "Process {process} cannot be reloaded: it is ZooKeeper, an earlier Oxkeeper or \
+                "Process {process} cannot be reloaded: it is ZooKeeper, Oxkeeper 0.1.0 or \
                  another program, or it runs in another container or not on Linux. No signal was \
                  sent. Restart the server instead"
             ),

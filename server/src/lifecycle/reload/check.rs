@@ -101,7 +101,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
         Verdict::Refusal(refusal) => refusal,
         Verdict::Earlier => Refusal::Restart(format!(
-            "the program {} is an earlier Oxkeeper, which cannot take over",
+            "the program {} is Oxkeeper 0.1.0, which cannot take over",
             program.path.display()
         )),
         Verdict::None(what) => broken(what),
@@ -139,7 +139,7 @@ fn wait(
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Refusal(Refusal),
-    /// It is a release that knows no reloads.
+    /// It is Oxkeeper 0.1.0, which knows no reloads.
     Earlier,
     /// What the child has done instead of giving one.
     None(String),

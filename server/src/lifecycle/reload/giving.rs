@@ -38,6 +38,9 @@ use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const INTERVAL: Duration = Duration::from_millis(1);
+/// How often a busy server tries. Members that are reloaded at the same time get in each other's
+/// way, and the alternative is a restart.
+const ROUNDS: usize = 3;
 /// Limit for a thread that should answer at once.
 const THREAD_LIMIT: Duration = Duration::from_secs(10);
 /// Limit for an election or a hand-over, and for the return of members that the quorum lacks.
@@ -85,30 +88,16 @@ pub fn hand_over(
     let ports = server.ports(&reactors[0].lock());
     let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
     check::ask(&program, &check::question(config, content.as_deref(), &held), orders)?;
-    let files = server.files_to_load()?;
-    server.wait_for_leader(orders)?;
-    let limit = server.weigh_pause(&files, orders)?;
-    server.step_down(orders)?;
-    let mut rest = Rest { server, http: Pause::begin(), dismissed: 0 };
-    rest.settle(orders)?;
-    let (paused_ms, begun) = (clock::now_ms(), Instant::now());
-    let exec = Exec { reloader, server, reactors, program, content, callers, paused_ms, limit };
-    server.dispatcher.services.hold_reading(true);
-    let mut was_asked = false;
-    loop {
-        let left = rest.step(ReloadStep::Quiesce)?;
-        // Another member that is being reloaded may have made this one the leader since.
-        if !was_asked && server.dispatcher.services.status.get().leads_ensemble() {
-            was_asked = true;
-            hand_over::ask(&server.dispatcher, Wish::Follow);
+    let exec = Exec { reloader, server, reactors, program, content, callers };
+    let mut dismissed = 0;
+    for _ in 1..ROUNDS {
+        match exec.round(&mut dismissed, orders) {
+            Err(Refusal::Busy(reason)) => info!("Reload: trying again, since {reason}"),
+            outcome => return outcome,
         }
-        let is_ready = !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY;
-        let busy = if is_ready { Some(exec.attempt(rest.dismissed, orders)?) } else { None };
-        if let Some(busy) = busy.filter(|_| begun.elapsed() >= limit) {
-            return Err(Refusal::Restart(format!("{busy}, after {} ms", limit.as_millis())));
-        }
-        nap(orders, INTERVAL)?;
+        nap(orders, ENSEMBLE_INTERVAL)?;
     }
+    exec.round(&mut dismissed, orders)
 }
 
 /// Sleeps, unless the server has to stop.
@@ -273,6 +262,9 @@ impl Running {
         let limits = (ENSEMBLE_LIMIT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
         if !wait_until(orders, limits, || hand_over::ask(dispatcher, Wish::Follow))? {
+            if !status().leads_ensemble() {
+                return Err(Refusal::Busy(Busy::Election.to_string()));
+            }
             return Err(Refusal::Restart(
                 "this member leads, and no follower can take over. They run ZooKeeper, or the \
                  ensemble has an oracle. Their clients would be disconnected by the election"
@@ -283,7 +275,7 @@ impl Running {
             let limit_s = ENSEMBLE_LIMIT.as_secs();
             let reason =
                 format!("this member leads, and no follower has taken over in {limit_s} s");
-            return Err(Refusal::Restart(reason));
+            return Err(Refusal::Busy(reason));
         }
         Ok(())
     }
@@ -298,14 +290,14 @@ struct Rest<'a> {
     server: &'a Running,
     http: Pause,
     /// Connections with TLS that have been ended.
-    dismissed: usize,
+    dismissed: &'a mut usize,
 }
 
 impl Rest<'_> {
     fn step(&mut self, step: ReloadStep) -> Result<Unfinished, Refusal> {
         let left = self.server.step(step);
         let left = left.ok_or_else(|| Refusal::Restart("a reactor is stalled".to_owned()))?;
-        self.dismissed += left.dismissed;
+        *self.dismissed += left.dismissed;
         Ok(left)
     }
 
@@ -339,7 +331,7 @@ impl Drop for Rest<'_> {
     }
 }
 
-/// The last step.
+/// A program and a configuration that have been checked.
 struct Exec<'a> {
     reloader: &'a Reloader,
     server: &'a Running,
@@ -347,25 +339,58 @@ struct Exec<'a> {
     program: Program<'a>,
     content: Option<Vec<u8>>,
     callers: &'a [UnixStream],
-    paused_ms: u64,
-    /// For each wait with locks held.
-    limit: Duration,
 }
 
 impl Exec<'_> {
-    /// Takes all locks, and replaces the program unless the server is still busy.
-    fn attempt(&self, dismissed: usize, orders: &mut Orders) -> Result<Busy, Refusal> {
+    /// Takes all steps behind the check. Afterwards the clients are served again.
+    fn round(&self, dismissed: &mut usize, orders: &mut Orders) -> Result<Infallible, Refusal> {
+        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let files = server.files_to_load()?;
+        server.wait_for_leader(orders)?;
+        let limit = server.weigh_pause(&files, orders)?;
+        server.step_down(orders)?;
+        let mut rest = Rest { server, http: Pause::begin(), dismissed };
+        rest.settle(orders)?;
+        let (paused_ms, begun) = (clock::now_ms(), Instant::now());
+        services.hold_reading(true);
+        let mut was_asked = false;
+        loop {
+            let left = rest.step(ReloadStep::Quiesce)?;
+            // Another member that is being reloaded may have made this one the leader since.
+            if !was_asked && services.status.get().leads_ensemble() {
+                was_asked = true;
+                hand_over::ask(&server.dispatcher, Wish::Follow);
+            }
+            if !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY {
+                let busy = self.attempt(paused_ms, limit, *rest.dismissed, orders)?;
+                if begun.elapsed() >= limit {
+                    return Err(Refusal::Busy(format!("{busy}, after {} ms", limit.as_millis())));
+                }
+            }
+            nap(orders, INTERVAL)?;
+        }
+    }
+
+    /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
+    /// each wait meanwhile.
+    fn attempt(
+        &self,
+        paused_ms: u64,
+        limit: Duration,
+        dismissed: usize,
+        orders: &mut Orders,
+    ) -> Result<Busy, Refusal> {
         let dispatcher = &*self.server.dispatcher;
         let services = &dispatcher.services;
         let _signals = self.reloader.receiver.hold();
-        let writer = PausedWriter::wait_for(dispatcher, self.limit).ok_or_else(stuck_log)?;
+        let writer = PausedWriter::wait_for(dispatcher, limit).ok_or_else(stuck_log)?;
         let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
         let mut fronts: Vec<_> =
             dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
         let core = dispatcher.core();
         // Whoever has added commits applies them without the core.
         let is_applied = || !dispatcher.has_unapplied();
-        if !wait_until(orders, (self.limit, INTERVAL), is_applied)? {
+        if !wait_until(orders, (limit, INTERVAL), is_applied)? {
             return Ok(Busy::Work);
         }
         let (tree, now) = (dispatcher.tree(), clock::now());
@@ -398,12 +423,12 @@ impl Exec<'_> {
             Err(busy) => return Ok(busy),
         };
         self.check_files()?;
-        if !writer.close_log(self.limit) {
+        if !writer.close_log(limit) {
             return Ok(Busy::Work);
         }
         wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
         let later_callers = self.reloader.callers.lock();
-        let mut parcel = self.pack(&state, &reactors[0], &later_callers);
+        let mut parcel = self.pack(paused_ms, &state, &reactors[0], &later_callers);
         parcel.closed = dismissed + leave_out(&reactors, &fronts, &kept, &mut parcel.left);
         state.extra = parcel.encode();
         let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
@@ -424,14 +449,20 @@ impl Exec<'_> {
         Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
     }
 
-    fn pack(&self, state: &State, first: &Reactor, later_callers: &[UnixStream]) -> Parcel {
+    fn pack(
+        &self,
+        paused_ms: u64,
+        state: &State,
+        first: &Reactor,
+        later_callers: &[UnixStream],
+    ) -> Parcel {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
         Parcel {
             content: self.content.clone(),
             started_ms: self.reloader.started_ms,
-            paused_ms: self.paused_ms,
+            paused_ms,
             was_serving: services.status.get().is_serving(),
             ports: ports.map(|(option, number, _)| (option.to_owned(), number)).collect(),
             locks: server.locks.held().iter().map(|file| file.as_raw_fd()).collect(),

@@ -54,6 +54,8 @@ enum Refusal {
     Broken(String),
     /// Only a restart can do it.
     Restart(String),
+    /// The server or its ensemble is busy, which may pass.
+    Busy(String),
     /// The server has been told to end.
     Stopped,
 }
@@ -61,7 +63,9 @@ enum Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Broken(reason) | Self::Restart(reason) => f.write_str(reason),
+            Self::Broken(reason) | Self::Restart(reason) | Self::Busy(reason) => {
+                f.write_str(reason)
+            }
             Self::Stopped => f.write_str("the server is being stopped"),
         }
     }
