@@ -184,6 +184,7 @@ fn real_clients_see_no_event_of_their_connection() {
 }
 
 /// Prints the longest wait of a request beside the time of a start on the same data.
+/// `OXKEEPER_ZNODES` chooses another size.
 #[test]
 #[ignore = "waits for cargo xtask soak: a million znodes"]
 fn the_longest_wait_with_a_million_znodes() {
