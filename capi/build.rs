@@ -5,6 +5,7 @@ fn main() {
     cc::Build::new()
         .file("src/log_message.c")
         .flag("-fvisibility=hidden")
-        .warnings_into_errors(true)
+        // A new warning of a distribution's compiler must not stop the build of its packages.
+        .warnings_into_errors(std::env::var("PROFILE").is_ok_and(|profile| profile == "debug"))
         .compile("oxkeeper_log_message");
 }

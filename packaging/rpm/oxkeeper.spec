@@ -1,27 +1,88 @@
-# Built by `cargo xtask dist rpm`, which has put the files into %{stage} already.
+# `cargo xtask dist` fills in the words between @ signs. The source tarball has the result, and
+# `rpmbuild -tb oxkeeper-VERSION.tar.xz` builds it. `cargo xtask dist rpm` sets XTASK and
+# XTASK_FLAGS to programs that it has built.
+
+%bcond_without capi
+
+# The installer strips, with the tool of the right processor.
 %global debug_package %{nil}
 %global __strip /bin/true
-%define _build_id_links none
+%global _build_id_links none
+# Rust's linker cannot read the objects that gcc writes for link-time optimisation.
+%global _lto_cflags %{nil}
+
+%global xtask CARGO_NET_OFFLINE=true CARGO_PROFILE_DEV_OPT_LEVEL=0 ${XTASK:-cargo xtask}
+%global arguments program man service manual %{?with_capi:c-library} $XTASK_FLAGS
+%ifarch x86_64 aarch64
+%global arguments %{arguments} --target %{_target_cpu}
+%endif
 
 Name: oxkeeper
-Version: %{package_version}
-Release: 1
+Version: @VERSION@
+Release: 1%{?dist}
 Summary: Drop-in for Apache ZooKeeper
-License: Apache-2.0
-Requires: bash
-Provides: zookeeper = %{zookeeper_version}
-Provides: zookeeper-server = %{zookeeper_version}
+License: @PROGRAM_LICENCES@
+Source0: oxkeeper-%{version}.tar.xz
+BuildRequires: binutils
+BuildRequires: cargo >= 1.88
+BuildRequires: gcc
+BuildRequires: gzip
+BuildRequires: rust >= 1.88
+Requires: bash, findutils, grep, sed, util-linux
+Requires(pre): shadow-utils
+Provides: zookeeper = @ZOOKEEPER@
+Provides: zookeeper-server = @ZOOKEEPER@
 Conflicts: zookeeper
 Conflicts: zookeeper-server
-AutoReqProv: no
-Requires: glibc >= 2.34
 
 %description
-Oxkeeper is a coordination service that speaks the protocols, reads the files and understands the scripts of Apache
-ZooKeeper: one program for the server, the command line and the tools.
+Oxkeeper is a coordination service that speaks the protocols, reads the files
+and understands the scripts of Apache ZooKeeper: one program for the server,
+the command line and the tools.
+
+%if %{with capi}
+%package libs
+Summary: Drop-in for the C client of Apache ZooKeeper
+License: @LIBRARY_LICENCES@
+Provides: libzookeeper = @ZOOKEEPER@
+Conflicts: libzookeeper
+Conflicts: zookeeper-native
+
+%description libs
+The libraries libzookeeper_mt.so.2 and libzookeeper_st.so.2. Programs that were
+linked with the originals run on them without being compiled again.
+
+%package devel
+Summary: Development files for the C client of Oxkeeper
+License: @LIBRARY_LICENCES@
+Requires: %{name}-libs%{?_isa} = %{version}-%{release}
+Provides: libzookeeper-devel = @ZOOKEEPER@
+Conflicts: libzookeeper-devel
+
+%description devel
+Headers, static archives and the files for pkg-config and CMake, for programs
+that are linked with libzookeeper_mt or libzookeeper_st.
+%endif
+
+%prep
+%setup -q
+
+%build
+%{xtask} build %{arguments}
 
 %install
-cp -a %{stage}/. %{buildroot}/
+%{xtask} install %{arguments} --strip --destdir "%{buildroot}" --prefix /usr --libdir %{_libdir}
+cd "%{buildroot}"
+mkdir -p etc/zookeeper var/lib/zookeeper var/log/zookeeper usr/share/licenses/oxkeeper
+mv usr/share/oxkeeper/conf etc/zookeeper/conf_oxkeeper
+# Unlike documents, these are installed even where documents are switched off.
+cp usr/share/doc/oxkeeper/LICENSE usr/share/doc/oxkeeper/NOTICES usr/share/licenses/oxkeeper
+%if %{with capi}
+cp -r usr/share/doc/liboxkeeper usr/share/licenses/oxkeeper-devel
+mv usr/share/doc/liboxkeeper usr/share/licenses/oxkeeper-libs
+mkdir usr/share/doc/oxkeeper-devel
+cp -r usr/share/doc/oxkeeper/examples usr/share/doc/oxkeeper-devel
+%endif
 
 %pre
 getent group zookeeper >/dev/null || groupadd -r zookeeper || :
@@ -42,9 +103,13 @@ if [ "$1" = 1 ]; then
 fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload >/dev/null 2>&1 || :
-  if [ "$1" -gt 1 ]; then
-    systemctl try-restart oxkeeper.service >/dev/null 2>&1 || :
-  fi
+fi
+
+# It reloads or restarts a server that runs, and leaves a stopped one alone. This comes last, since
+# the scripts of the version that is being replaced run after %%post.
+%posttrans
+if [ -d /run/systemd/system ]; then
+  /usr/share/oxkeeper/after-upgrade || :
 fi
 
 %preun
@@ -61,11 +126,12 @@ if [ -d /run/systemd/system ]; then
 fi
 
 %files
-%defattr(-,root,root)
+%license /usr/share/licenses/oxkeeper
 /usr/bin/oxkeeper
 /usr/lib/systemd/system/oxkeeper.service
 /usr/lib/sysusers.d/oxkeeper.conf
 /usr/lib/tmpfiles.d/oxkeeper.conf
+/usr/share/oxkeeper
 /usr/share/zookeeper
 /usr/share/man/man1/*
 /usr/share/man/man5/*
@@ -78,3 +144,25 @@ fi
 %config(noreplace) /etc/zookeeper/conf_oxkeeper/*
 %dir %attr(0750,root,root) /var/lib/zookeeper
 %dir %attr(0750,root,root) /var/log/zookeeper
+
+%if %{with capi}
+%post libs -p /sbin/ldconfig
+%postun libs -p /sbin/ldconfig
+
+%files libs
+%license /usr/share/licenses/oxkeeper-libs
+%{_libdir}/libzookeeper_*.so.*
+
+%files devel
+%license /usr/share/licenses/oxkeeper-devel
+/usr/include/zookeeper
+/usr/share/doc/oxkeeper-devel
+%{_libdir}/cmake/zookeeper
+%{_libdir}/libzookeeper_*.a
+%{_libdir}/libzookeeper_*.so
+%{_libdir}/pkgconfig/libzookeeper_*.pc
+%endif
+
+%changelog
+* @DATE@ The Oxkeeper project <oxkeeper@example.org> - @VERSION@-1
+- CHANGELOG.md lists the changes.

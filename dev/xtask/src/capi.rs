@@ -1,116 +1,27 @@
-//! `cargo xtask install-capi --prefix DIR`: installs the C library in the layout of a distribution,
-//! and downloads what its tests need: Debian's original with headers, and other languages'
-//! bindings. `cargo xtask bench capi` measures both libraries.
+//! What the C library's tests need: our library with a build for the race detector
+//! (`cargo xtask install-capi`), Debian's original with headers, other languages' bindings, and the
+//! linter of the examples. `cargo xtask bench capi` measures both libraries.
 
-use std::ffi::OsString;
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients;
+use crate::install::Request;
 use crate::prerequisites::{self, C_CLIENT, install_packages};
-use crate::process::execute;
+use crate::process::{cargo, execute};
 
-/// Name of each library, the packages of its shared and static form, and the flags that its
-/// programs need.
-const LIBRARIES: &[(&str, &str, &str, &str)] = &[
-    ("zookeeper_mt", "oxkeeper-capi-mt-shared", "oxkeeper-capi-mt-static", "-DTHREADED"),
-    ("zookeeper_st", "oxkeeper-capi-st-shared", "oxkeeper-capi-st-static", ""),
-];
-
-/// Version in the shared library's file name; the SONAME is `.so.2`, as since 3.4.
-const FILE_VERSION: &str = "2.0.0";
-
-/// Version of the interface, for pkg-config.
-const INTERFACE_VERSION: &str = "3.9.6";
-
-/// System libraries that programs need with the static archive.
-const PRIVATE_LIBRARIES: &str = "-lpthread -ldl -lm -lgcc_eh";
-
-/// Profile in the root `Cargo.toml` for small libraries.
-pub(crate) const PROFILE: &str = "small";
-
-/// The programs of the original's package: name, source in `capi/programs`, library.
-const PROGRAMS: &[(&str, &str, &str)] = &[
-    ("cli_mt", "cli.c", "zookeeper_mt"),
-    ("cli_st", "cli.c", "zookeeper_st"),
-    ("load_gen", "load_gen.c", "zookeeper_mt"),
-];
-
-/// Runs `install-capi --prefix DIR [--debug]`.
+/// Runs `install-capi`, which takes the options of `install`.
 ///
 /// # Errors
 /// If a build fails or a file cannot be written.
 pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
-    let (prefix, is_debug) = match arguments {
-        [flag, prefix] if flag == "--prefix" => (prefix, false),
-        [flag, prefix, debug] if flag == "--prefix" && debug == "--debug" => (prefix, true),
-        _ => return Err("usage: cargo xtask install-capi --prefix DIR [--debug]".to_owned()),
-    };
-    let prefix = std::path::absolute(prefix).map_err(|error| error.to_string())?;
-    let mut build = cargo(root);
-    build.arg("build");
-    if !is_debug {
-        build.args(["--profile", PROFILE]);
+    let parts = ["c-library", "c-programs"].map(String::from);
+    let mut request = Request::parse(&[&parts, arguments].concat())?;
+    request.run(root)?;
+    if request.build.is_debug && request.build.processor.is_native() {
+        install_for_races(root, &request.layout.libraries().path("races"))?;
     }
-    for (_, shared, archive, _) in LIBRARIES {
-        build.args(["-p", shared, "-p", archive]);
-    }
-    execute(&mut build)?;
-    let built = clients::target().join(if is_debug { "debug" } else { PROFILE });
-
-    let (lib, include, pkgconfig, bin) = (
-        prefix.join("lib"),
-        prefix.join("include/zookeeper"),
-        prefix.join("lib/pkgconfig"),
-        prefix.join("bin"),
-    );
-    for directory in [&lib, &include, &pkgconfig, &bin] {
-        fs::create_dir_all(directory)
-            .map_err(|error| format!("{}: {error}", directory.display()))?;
-    }
-    for (name, _, _, flags) in LIBRARIES {
-        let file = format!("lib{name}.so.{FILE_VERSION}");
-        copy(&built.join(format!("lib{name}.so")), &lib.join(&file))?;
-        for link in [format!("lib{name}.so.2"), format!("lib{name}.so")] {
-            let link = lib.join(link);
-            let _ = fs::remove_file(&link);
-            symlink(&file, &link).map_err(|error| format!("{}: {error}", link.display()))?;
-        }
-        copy(&built.join(format!("lib{name}_static.a")), &lib.join(format!("lib{name}.a")))?;
-        let description = pkg_config(&prefix, name, flags);
-        write(&pkgconfig.join(format!("lib{name}.pc")), &description)?;
-    }
-    if is_debug {
-        install_for_races(root, &lib.join("races"))?;
-    }
-    let headers = root.join("include/zookeeper");
-    for entry in
-        fs::read_dir(&headers).map_err(|error| format!("{}: {error}", headers.display()))?.flatten()
-    {
-        copy(&entry.path(), &include.join(entry.file_name()))?;
-    }
-    for (program, source, library) in PROGRAMS {
-        let source = root.join("capi/programs").join(source);
-        let mut compile = Command::new("cc");
-        compile
-            .args(["-O2", "-Wall", "-Wextra", "-Werror", "-o"])
-            .arg(bin.join(program))
-            .arg(&source);
-        if *library == "zookeeper_mt" {
-            compile.arg("-DTHREADED");
-        }
-        compile
-            .arg("-I")
-            .arg(&include)
-            .arg("-L")
-            .arg(&lib)
-            .arg(format!("-l{library}"))
-            .args(["-lpthread", "-ldl"]);
-        execute(&mut compile)?;
-    }
-    println!("installed below {}", prefix.display());
     Ok(())
 }
 
@@ -135,18 +46,6 @@ fn install_for_races(root: &Path, to: &Path) -> Result<(), String> {
     execute(&mut build)?;
     fs::create_dir_all(to).map_err(|error| format!("{}: {error}", to.display()))?;
     copy(&target.join(triple).join("debug/libzookeeper_mt.so"), &to.join("libzookeeper_mt.so.2"))
-}
-
-/// Returns the text of a `.pc` file.
-fn pkg_config(prefix: &Path, name: &str, flags: &str) -> String {
-    let flags = if flags.is_empty() { String::new() } else { format!(" {flags}") };
-    format!(
-        "prefix={}\nlibdir=${{prefix}}/lib\nincludedir=${{prefix}}/include\n\nName: \
-         lib{name}\nDescription: A client of ZooKeeper for C\nVersion: {INTERFACE_VERSION}\nLibs: \
-         -L${{libdir}} -l{name}\nLibs.private: {PRIVATE_LIBRARIES}\nCflags: -I${{includedir}} \
-         -I${{includedir}}/zookeeper{flags}\n",
-        prefix.display()
-    )
 }
 
 /// Packages that are only unpacked, because two of the -dev packages conflict.
@@ -221,6 +120,16 @@ pub fn fetch_bindings() -> Result<(), String> {
     })
 }
 
+/// Installs ruff, which Debian 12 does not have.
+pub fn fetch_linter() -> Result<(), String> {
+    let venv = clients::directory("ruff");
+    let requirements = clients::sources().join("ruff/requirements.txt");
+    clients::refresh(&venv, &requirements, || {
+        execute(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+        execute(Command::new(venv.join("bin/pip")).args(["-q", "install", "-r"]).arg(&requirements))
+    })
+}
+
 /// Unpacks those packages of Debian's library that cannot be installed.
 ///
 /// # Errors
@@ -260,13 +169,6 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
 
 fn write(path: &Path, text: &str) -> Result<(), String> {
     fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
-}
-
-fn cargo(root: &Path) -> Command {
-    let mut cargo =
-        Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
-    cargo.current_dir(root);
-    cargo
 }
 
 /// Number of alternating measurements of each library. The median is reported.

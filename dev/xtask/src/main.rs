@@ -6,17 +6,21 @@ use std::path::Path;
 use std::process::ExitCode;
 
 mod bench;
+mod build;
 mod capi;
 mod clients;
 mod coverage;
 mod dependencies;
 mod dist;
 mod fuzz;
+mod install;
 mod jute;
 mod prerequisites;
 mod process;
+mod processor;
 mod real;
 mod secure_c;
+mod stage;
 mod test;
 
 type Command = fn(&Path, &[String]) -> Result<(), String>;
@@ -62,7 +66,17 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[option...]: runs cargo check of the oldest supported Rust",
         dependencies::oldest_rust,
     ),
-    ("dist", "[tarball|static|deb|rpm|image]...: builds packages in target/dist", dist::run),
+    (
+        "dist",
+        "[KIND...] [option...]: builds packages, tarballs and images in target/dist",
+        dist::run,
+    ),
+    ("build", "[PART...] [option...]: compiles what `install` installs", install::build_only),
+    (
+        "install",
+        "[PART...] [option...]: installs the program, the service and the C library",
+        install::run,
+    ),
     (
         "bench",
         "[WHAT] [workload...] [options]: measures Oxkeeper beside Java's server",
@@ -82,8 +96,8 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ("fuzz", "[--seconds N] [--seed N] [target...]: fuzzes the decoders", fuzz::run),
     (
         "install-capi",
-        "--prefix DIR [--debug]: installs the C libraries with headers, pkg-config files and \
-         programs",
+        "[option...]: the same as `install c-library c-programs`; with --debug also a build for \
+         the race detector",
         capi::install,
     ),
     ("jute", "generates code from zookeeper.jute", |root, _| jute::run(root)),
@@ -101,11 +115,17 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let wanted = arguments.first().map_or("", String::as_str);
     let found = COMMANDS.iter().find(|(name, _, _)| *name == wanted);
-    // `--help` must not start the command. `dist` has one of its own.
+    // `--help` must not start the command.
     let wants_help = arguments.iter().any(|argument| matches!(argument.as_str(), "-h" | "--help"));
-    if let (Some((name, what, _)), true) = (found.filter(|(name, ..)| *name != "dist"), wants_help)
-    {
+    if let (Some((name, what, _)), true) = (found, wants_help) {
         println!("cargo xtask {name}: {what}");
+        match *name {
+            "dist" => println!("{}\n{}", dist::USAGE, build::USAGE),
+            "build" | "install" | "install-capi" => {
+                println!("{}\n{}", install::USAGE, build::USAGE);
+            }
+            _ => {}
+        }
         return ExitCode::SUCCESS;
     }
     let Some((_, _, command)) = found else {

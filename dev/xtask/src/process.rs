@@ -1,6 +1,7 @@
 //! Runs other programs.
 
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Starts this program anew without what `cargo run` has told it of its package. The build of
@@ -60,4 +61,19 @@ pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
         String::from_utf8_lossy(&output.stderr)
     );
     Err(format!("{command:?} ended with {}:\n{printed}", output.status))
+}
+
+/// Runs a command and returns its standard output as text, without surrounding white space.
+///
+/// # Errors
+/// As [`output`].
+pub fn text(command: &mut Command) -> Result<String, String> {
+    Ok(String::from_utf8_lossy(&output(command)?).trim().to_owned())
+}
+
+/// Returns a command for the cargo that has started this program.
+pub fn cargo(root: &Path) -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(root);
+    cargo
 }

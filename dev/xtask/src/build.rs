@@ -1,0 +1,160 @@
+//! Compiles the program and the C library for `install` and `dist`, unless they are given.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::clients::target;
+use crate::prerequisites::is_in_path;
+use crate::process::{cargo, execute, text};
+use crate::processor::{Processor, add_rust_target};
+
+/// The options that [`Build::take_option`] reads.
+pub const USAGE: &str = "  --target PROCESSOR      x86_64 or aarch64 instead of this machine's
+  --program FILE          take this program instead of building one
+  --libraries DIR         take the C library's shared libraries and archives from there
+  --debug                 build with debug assertions";
+
+/// Profile in the root `Cargo.toml` for small libraries.
+const SMALL: &str = "small";
+
+/// What is built, and what has been given or built already.
+pub struct Build {
+    pub processor: Processor,
+    pub is_debug: bool,
+    pub program: Option<PathBuf>,
+    /// Directory of the C library's shared libraries and archives.
+    pub libraries: Option<PathBuf>,
+}
+
+/// The arguments behind an option.
+pub type Rest<'a> = std::slice::Iter<'a, String>;
+
+/// Takes the value of an option.
+pub fn value<'a>(option: &str, rest: &mut Rest<'a>) -> Result<&'a str, String> {
+    let value = rest.next().filter(|value| !value.starts_with("--"));
+    value.map(String::as_str).ok_or(format!("{option} needs a value"))
+}
+
+/// Takes the value of an option as an absolute path.
+pub fn path(option: &str, rest: &mut Rest<'_>) -> Result<PathBuf, String> {
+    std::path::absolute(value(option, rest)?).map_err(|error| format!("{option}: {error}"))
+}
+
+impl Build {
+    pub fn new() -> Self {
+        Self { processor: Processor::NATIVE, is_debug: false, program: None, libraries: None }
+    }
+
+    /// Reads one of the options of [`USAGE`].
+    pub fn take_option(&mut self, option: &str, rest: &mut Rest<'_>) -> Result<(), String> {
+        match option {
+            "--target" => self.processor = Processor::parse(value(option, rest)?)?,
+            "--program" => self.program = Some(path(option, rest)?),
+            "--libraries" => self.libraries = Some(path(option, rest)?),
+            "--debug" => self.is_debug = true,
+            _ => return Err(format!("unknown argument {option:?}; --help lists the known ones")),
+        }
+        Ok(())
+    }
+
+    /// Returns the program, which the first call builds.
+    pub fn program(&mut self, root: &Path) -> Result<PathBuf, String> {
+        let program = match self.program.take() {
+            Some(program) => program,
+            None => {
+                let mut build = self.cargo(root, "release", self.foreign_triple()?.as_deref())?;
+                execute(build.args(["-p", "oxkeeper"]))?;
+                self.directory("release")?.join("oxkeeper")
+            }
+        };
+        self.processor.check_file(&program)?;
+        Ok(self.program.insert(program).clone())
+    }
+
+    /// Returns the directory of the C library, which the first call builds.
+    pub fn libraries(&mut self, root: &Path) -> Result<PathBuf, String> {
+        let libraries = match self.libraries.take() {
+            Some(libraries) => libraries,
+            None => {
+                let mut build = self.cargo(root, SMALL, self.foreign_triple()?.as_deref())?;
+                for shell in ["mt-shared", "mt-static", "st-shared", "st-static"] {
+                    build.arg("-p").arg(format!("oxkeeper-capi-{shell}"));
+                }
+                execute(&mut build)?;
+                self.directory(SMALL)?
+            }
+        };
+        self.processor.check_file(&libraries.join("libzookeeper_mt.so"))?;
+        Ok(self.libraries.insert(libraries).clone())
+    }
+
+    /// Returns the directory of the C library if it is given or an earlier run has built it.
+    pub fn existing_libraries(&self) -> Result<Option<PathBuf>, String> {
+        let directory = self.libraries.clone().map_or_else(|| self.directory(SMALL), Ok)?;
+        Ok(directory.join("libzookeeper_mt.so").exists().then_some(directory))
+    }
+
+    /// Builds the static program with musl if there is a C compiler for it, and Rust's target is
+    /// installed or can be. Otherwise it takes the static glibc, which resolves names by files and
+    /// DNS only (since 2.34).
+    pub fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
+        let processor = self.processor;
+        let musl = format!("{}-unknown-linux-musl", processor.0);
+        // AWS-LC calls the C library, so it must be compiled with the headers of musl.
+        let variable = format!("CC_{}", musl.replace('-', "_"));
+        let usual = [format!("{}-linux-musl-gcc", processor.0), processor.tool("musl-gcc")];
+        let compiler =
+            std::env::var(&variable).ok().or(usual.into_iter().find(|name| is_in_path(name)));
+        let compiler = compiler.filter(|_| add_rust_target(&musl).is_ok());
+        let triple = if compiler.is_some() { musl } else { processor.triple()? };
+        println!("the static program is built for {triple}");
+
+        // Other flags in the usual directory would replace the dynamically linked program.
+        let directory = target().join("static");
+        let mut build = self.cargo(root, "release", Some(&triple))?;
+        build.args(["-p", "oxkeeper", "--target-dir"]).arg(&directory);
+        build.envs(compiler.map(|compiler| (variable, compiler)));
+        let flags = std::env::var("RUSTFLAGS").unwrap_or_default();
+        execute(build.env("RUSTFLAGS", format!("{flags} -C target-feature=+crt-static")))?;
+        Ok(directory.join(triple).join(self.directory_name("release")).join("oxkeeper"))
+    }
+
+    fn cargo(&self, root: &Path, profile: &str, triple: Option<&str>) -> Result<Command, String> {
+        let mut build = cargo(root);
+        build.args(["build", "--locked", "--profile", if self.is_debug { "dev" } else { profile }]);
+        build.envs(commit(root).filter(|_| !self.is_debug).map(|it| ("OXKEEPER_COMMIT", it)));
+        if let Some(triple) = triple {
+            self.processor.check_tools()?;
+            add_rust_target(triple)?;
+            build.args(["--target", triple]);
+            let linker = format!("CARGO_TARGET_{}_LINKER", triple.replace('-', "_").to_uppercase());
+            if !self.processor.is_native() && std::env::var_os(&linker).is_none() {
+                build.env(linker, self.processor.tool("gcc"));
+            }
+        }
+        Ok(build)
+    }
+
+    fn foreign_triple(&self) -> Result<Option<String>, String> {
+        (!self.processor.is_native()).then(|| self.processor.triple()).transpose()
+    }
+
+    /// Returns where cargo puts what it builds with a profile.
+    fn directory(&self, profile: &str) -> Result<PathBuf, String> {
+        let triple = self.foreign_triple()?.unwrap_or_default();
+        Ok(target().join(triple).join(self.directory_name(profile)))
+    }
+
+    fn directory_name<'a>(&self, profile: &'a str) -> &'a str {
+        if self.is_debug { "debug" } else { profile }
+    }
+}
+
+/// Returns the commit that `--version` prints. A tree without git, or with changes, has none.
+pub fn commit(root: &Path) -> Option<String> {
+    let git = |arguments: &[&str]| text(Command::new("git").args(arguments).current_dir(root)).ok();
+    // An unpacked source tarball may lie inside some other repository.
+    root.join(".git").exists().then_some(())?;
+    git(&["status", "--porcelain", "--untracked-files=no"]).filter(String::is_empty)?;
+    git(&["rev-parse", "--short=12", "HEAD"])
+}

@@ -1,0 +1,261 @@
+//! OCI images with one layer, which take the place of the official image `zookeeper`.
+//!
+//! A run builds the image for one processor and leaves it in its stage. The archive's index lists
+//! every image of the same commit that is found there, so two runs make one for both processors.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{Dist, VERSION, suffix};
+use crate::build::commit;
+use crate::install::Layout;
+use crate::process::{output, text};
+use crate::processor::Processor;
+use crate::stage::{Stage, failed, names_in, read};
+
+const ENVIRONMENT: &[&str] = &[
+    "PATH=/usr/bin:/bin",
+    "ZOOCFGDIR=/conf",
+    "ZOO_CONF_DIR=/conf",
+    "ZOO_DATA_DIR=/data",
+    "ZOO_DATA_LOG_DIR=/datalog",
+    "ZOO_LOG_DIR=/logs",
+    "ZOO_TICK_TIME=2000",
+    "ZOO_INIT_LIMIT=5",
+    "ZOO_SYNC_LIMIT=2",
+    "ZOO_AUTOPURGE_PURGEINTERVAL=0",
+    "ZOO_AUTOPURGE_SNAPRETAINCOUNT=3",
+    "ZOO_MAX_CLIENT_CNXNS=60",
+    "ZOO_STANDALONE_ENABLED=true",
+    "ZOO_ADMINSERVER_ENABLED=true",
+];
+
+const BUSYBOX: &str = "/bin/busybox";
+const BASH: &str = "/bin/bash";
+
+/// Files of an image in its stage.
+const CONFIGURATION: &str = "config.json";
+const LAYER: &str = "layer.tar.gz";
+
+const REVISION: &str = "org.opencontainers.image.revision";
+
+pub fn plain(dist: &mut Dist) -> Result<(), String> {
+    let files = files(dist, "/nologin", &[])?;
+    publish(dist, &files, VERSION)
+}
+
+/// Builds the image with Debian's busybox and bash, for people who debug and for manifests that run
+/// scripts.
+pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
+    if !dist.build.processor.is_native() {
+        println!("skipped: the shell is this machine's, so build it on {}", dist.build.processor.0);
+        return Ok(());
+    }
+    if !Path::new(BUSYBOX).exists() {
+        println!("skipped: {BUSYBOX} does not exist; install Debian's package busybox-static");
+        return Ok(());
+    }
+    let files = files(dist, "/bin/sh", &[BUSYBOX, BASH])?;
+    let commands = text(Command::new(BUSYBOX).arg("--list"))?;
+    for name in commands.lines().filter(|name| !matches!(*name, "busybox" | "bash")) {
+        files.link(BUSYBOX, &format!("bin/{name}"))?;
+    }
+    publish(dist, &files, &format!("{VERSION}-debug"))
+}
+
+/// Creates the files of an image: the program, links with the names of the scripts, and `tools` of
+/// this machine.
+fn files(dist: &mut Dist, shell: &str, tools: &[&str]) -> Result<Stage, String> {
+    let program = match dist.static_program()? {
+        Some(program) => program,
+        None if dist.build.processor.is_native() => dist.build.program(&dist.root)?,
+        None => return Err("a foreign image needs --static-program or --build-static".to_owned()),
+    };
+    let stage = dist.stage("image")?;
+    dist.install(&["program"], Layout::new(&stage.0, "/usr"), &program)?;
+    for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {
+        stage.link("/usr/bin/oxkeeper", name)?;
+    }
+    let mut borrowed: BTreeSet<PathBuf> = tools.iter().map(PathBuf::from).collect();
+    for file in tools.iter().map(Path::new).chain([&*program]) {
+        // It fails for a static program.
+        let listed = text(Command::new("ldd").arg(file)).unwrap_or_default();
+        borrowed.extend(listed.split_whitespace().filter(|it| it.starts_with('/')).map(Into::into));
+    }
+    borrow(&stage, &borrowed)?;
+
+    let users =
+        format!("root:x:0:0:root:/:{shell}\nzookeeper:x:1000:1000:ZooKeeper:/data:{shell}\n");
+    stage.text("etc/passwd", &users)?;
+    stage.text("etc/group", "root:x:0:\nzookeeper:x:1000:\n")?;
+    // Container runtimes replace this file.
+    stage.text("etc/hosts", "127.0.0.1 localhost\n::1 localhost\n")?;
+    stage.text("etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files dns\n")?;
+    let sample = "conf/zoo_sample.cfg";
+    stage.copy(&dist.root.join("packaging").join(sample), sample, 0o644)?;
+    // As in the official image: any user can own the directories, and the first start writes
+    // zoo.cfg.
+    for directory in ["conf", "data", "datalog", "logs"] {
+        stage.directory(directory, 0o777)?;
+    }
+    stage.directory("tmp", 0o1777)?;
+    Ok(stage)
+}
+
+/// Copies programs and shared libraries of this machine, with the notices of their Debian packages.
+fn borrow(stage: &Stage, files: &BTreeSet<PathBuf>) -> Result<(), String> {
+    let copy = |file: &Path, mode| stage.copy(file, &file.to_string_lossy()[1..], mode);
+    if files.is_empty() {
+        return Ok(());
+    }
+    let mut search = Command::new("dpkg-query");
+    search.arg("--search");
+    for file in files {
+        copy(file, 0o755)?;
+        // dpkg knows a file either below /usr or without it.
+        let file = file.canonicalize().map_err(failed(file))?;
+        search.arg(format!("*{}", file.to_string_lossy().trim_start_matches("/usr")));
+    }
+    for line in text(&mut search)?.lines().filter(|line| !line.contains("diversion ")) {
+        let package = line.split(':').next().unwrap_or_default();
+        copy(Path::new(&format!("/usr/share/doc/{package}/copyright")), 0o644)?;
+    }
+    // The notices refer to these texts.
+    let licences = Path::new("/usr/share/common-licenses");
+    names_in(licences)?.iter().try_for_each(|name| copy(&licences.join(name), 0o644))
+}
+
+fn publish(dist: &Dist, files: &Stage, tag: &str) -> Result<(), String> {
+    let processor = dist.build.processor;
+    let place = |processor: Processor| format!("image-{tag}-{}", processor.0);
+    let image = dist.stage(&place(processor))?;
+    let layer = image.path("layer.tar");
+    dist.pack(files, &layer)?;
+    let configuration = configuration(dist, &digest(&layer)?)?;
+    output(Command::new("gzip").arg(if dist.is_quick { "-1n" } else { "-9n" }).arg(&layer))?;
+    image.text(CONFIGURATION, &configuration.to_string())?;
+
+    let mut images = Vec::new();
+    let labels = |configuration: &Value| configuration["config"]["Labels"].clone();
+    for other in Processor::all() {
+        let image = Stage(image.0.with_file_name(place(other)));
+        let Ok(text) = read(&image.path(CONFIGURATION)) else { continue };
+        if serde_json::from_str(&text).is_ok_and(|theirs| labels(&theirs) == labels(&configuration))
+        {
+            images.push((other, image));
+        } else {
+            println!("left out the image for {}, which is of another commit", other.0);
+        }
+    }
+    archive(dist, &images, tag, &format!("oxkeeper-{tag}-image"))?;
+    if processor.is_native() {
+        return Ok(());
+    }
+    archive(dist, &[(processor, image)], tag, &format!("oxkeeper-{tag}-image{}", suffix(processor)))
+}
+
+/// Returns the image's configuration. `layer` is the digest of the uncompressed layer.
+fn configuration(dist: &Dist, layer: &str) -> Result<Value, String> {
+    let created = dist.date("+%Y-%m-%dT%H:%M:%SZ")?;
+    let mut labels = json!({
+        "org.opencontainers.image.title": "oxkeeper",
+        "org.opencontainers.image.version": VERSION,
+    });
+    if let Some(commit) = commit(&dist.root) {
+        labels[REVISION] = commit.into();
+    }
+    Ok(json!({
+        "created": created,
+        "architecture": dist.build.processor.debian_name(),
+        "os": "linux",
+        "config": {
+            "Env": ENVIRONMENT,
+            "Entrypoint": ["/docker-entrypoint.sh"],
+            "Cmd": ["zkServer.sh", "start-foreground"],
+            "WorkingDir": "/",
+            "ExposedPorts": {
+                "2181/tcp": {}, "2888/tcp": {}, "3888/tcp": {}, "7000/tcp": {}, "8080/tcp": {},
+            },
+            "Volumes": { "/data": {}, "/datalog": {}, "/logs": {} },
+            "Labels": labels,
+        },
+        "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{layer}")] },
+        "history": [{ "created": created, "created_by": "cargo xtask dist image" }],
+    }))
+}
+
+/// Writes an OCI image layout and its archive. `manifest.json` makes that an archive for
+/// `docker load`, too; its format has no processors, so it names only the first image.
+fn archive(
+    dist: &Dist,
+    images: &[(Processor, Stage)],
+    tag: &str,
+    name: &str,
+) -> Result<(), String> {
+    let layout = Stage::empty(dist.out.join(name))?;
+    let media_type = |kind: &str| format!("application/vnd.oci.image.{kind}");
+    let blob = |file: &Path, kind: &str| {
+        let (sum, size) = (digest(file)?, fs::metadata(file).map_err(failed(file))?.len());
+        layout.copy(file, &format!("blobs/sha256/{sum}"), 0o644)?;
+        let digest = format!("sha256:{sum}");
+        Ok::<_, String>(json!({ "mediaType": media_type(kind), "digest": digest, "size": size }))
+    };
+    let scratch = dist.stage("manifest")?;
+    let json_blob = |value: Value, kind: &str| {
+        scratch.text(kind, &value.to_string())?;
+        blob(&scratch.path(kind), kind)
+    };
+    let index = |manifests: &[Value]| {
+        let kind = media_type("index.v1+json");
+        json!({ "schemaVersion": 2, "mediaType": kind, "manifests": manifests })
+    };
+    let path = |blob: &Value| {
+        format!("blobs/{}", blob["digest"].as_str().unwrap_or_default().replace(':', "/"))
+    };
+
+    let mut manifests = Vec::new();
+    for (processor, image) in images {
+        let configuration = blob(&image.path(CONFIGURATION), "config.v1+json")?;
+        let layer = blob(&image.path(LAYER), "layer.v1.tar+gzip")?;
+        if manifests.is_empty() {
+            let docker = json!([{
+                "Config": path(&configuration),
+                "RepoTags": [format!("oxkeeper:{tag}")],
+                "Layers": [path(&layer)],
+            }]);
+            layout.text("manifest.json", &docker.to_string())?;
+        }
+        let kind = "manifest.v1+json";
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": media_type(kind),
+            "config": configuration,
+            "layers": [layer],
+        });
+        let mut manifest = json_blob(manifest, kind)?;
+        manifest["platform"] = json!({ "architecture": processor.debian_name(), "os": "linux" });
+        manifests.push(manifest);
+    }
+    // A tag names one entry of `index.json`, so several images need an index of their own.
+    let mut tagged = match &manifests[..] {
+        [only] => only.clone(),
+        all => json_blob(index(all), "index.v1+json")?,
+    };
+    tagged["annotations"] = json!({
+        "io.containerd.image.name": format!("docker.io/library/oxkeeper:{tag}"),
+        "org.opencontainers.image.ref.name": tag,
+    });
+    layout.text("index.json", &index(&[tagged]).to_string())?;
+    layout.text("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#)?;
+    dist.publish(&layout, &format!("{name}.tar"))
+}
+
+/// Returns the SHA-256 of a file in hexadecimal.
+fn digest(file: &Path) -> Result<String, String> {
+    let line = text(Command::new("sha256sum").arg("--zero").arg(file))?;
+    line.get(..64).map(str::to_owned).ok_or_else(|| "sha256sum printed nothing".to_owned())
+}

@@ -1,0 +1,131 @@
+//! Debian packages and RPMs. They are built by the same `debian/rules` and spec as in the source
+//! tarball, which are only told to take the programs that exist already.
+
+use std::fs;
+use std::process::Command;
+
+use super::{Dist, VERSION, ZOOKEEPER};
+use crate::install::notices::{self, Notices};
+use crate::prerequisites::is_in_path;
+use crate::process::output;
+use crate::stage::{Stage, failed, files_below, fill, names_in, read};
+
+/// The spec, in the repository and in the source tarball.
+pub const SPEC: &str = "packaging/rpm/oxkeeper.spec";
+
+/// Writes the directory `debian`.
+pub fn write_debian(dist: &Dist, to: &Stage) -> Result<(), String> {
+    let (from, debian) = (dist.root.join("packaging/deb"), to.below("debian"));
+    for name in files_below(&from, &["environment", "zkEnv.sh"])? {
+        let text = fill(&read(&from.join(&name))?, &[("@ZOOKEEPER@", ZOOKEEPER)]);
+        // debhelper looks for a package's `postinst` in `debian/PACKAGE.postinst`.
+        debian.text(&name.replace("oxkeeper/", "oxkeeper."), &text)?;
+    }
+    let changelog = format!(
+        "oxkeeper ({VERSION}-1) unstable; urgency=medium\n\n  * Oxkeeper {VERSION}. The upstream \
+         changelog lists the changes.\n\n -- The Oxkeeper project <oxkeeper@example.org>  {}\n",
+        dist.date("-R")?
+    );
+    debian.text("changelog", &changelog)
+}
+
+/// Writes the spec, with this version and the licences of what is linked.
+pub fn write_spec(dist: &Dist, to: &Stage) -> Result<(), String> {
+    let licences = |package| {
+        Notices::of(&dist.root, package, dist.build.processor).map(|notices| notices.expression())
+    };
+    let values = [
+        ("@VERSION@", VERSION),
+        ("@ZOOKEEPER@", ZOOKEEPER),
+        ("@DATE@", &dist.date("+%a %b %d %Y")?),
+        ("@PROGRAM_LICENCES@", &licences(notices::PROGRAM)?),
+        ("@LIBRARY_LICENCES@", &licences(notices::C_LIBRARY)?),
+    ];
+    to.text(SPEC, &fill(&read(&dist.root.join(SPEC))?, &values))
+}
+
+pub fn deb(dist: &mut Dist) -> Result<(), String> {
+    let (stage, mut command) = prepare(dist, "dpkg-buildpackage", ("dh", "debhelper"))?;
+    let tree = stage.below(TREE);
+    write_debian(dist, &tree)?;
+    command.args(["--no-check-builddeps", "--rules-target=binary"]);
+    command.env("DEB_BUILD_OPTIONS", "noautodbgsym");
+    command.env("DPKG_DEB_COMPRESSOR_TYPE", if dist.is_quick { "gzip" } else { "xz" });
+    command.env("DPKG_DEB_COMPRESSOR_LEVEL", if dist.is_quick { "1" } else { "6" });
+    if !dist.build.processor.is_native() {
+        command.args(["--host-arch", dist.build.processor.debian_name()]);
+    }
+    if !tree.path("libraries").exists() {
+        command.arg("--build-profiles=pkg.oxkeeper.nocapi");
+    }
+    output(&mut command)?;
+    collect(dist, &stage, ".deb")
+}
+
+pub fn rpm(dist: &mut Dist) -> Result<(), String> {
+    let (stage, mut command) = prepare(dist, "rpmbuild", ("rpmbuild", "rpm"))?;
+    let tree = stage.below(TREE);
+    write_spec(dist, &tree)?;
+    command.args(["-bb", "--build-in-place", "--nodeps", SPEC]);
+    for (name, value) in [
+        ("_topdir", &*stage.0.to_string_lossy()),
+        ("_rpmdir", &stage.0.to_string_lossy()),
+        ("_rpmfilename", "%%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm"),
+        ("_binary_payload", if dist.is_quick { "w1.gzdio" } else { "w9.gzdio" }),
+        ("use_source_date_epoch_as_buildtime", "1"),
+        ("clamp_mtime_to_source_date_epoch", "1"),
+        ("_buildhost", "oxkeeper"),
+    ] {
+        command.arg("--define").arg(format!("{name} {value}"));
+    }
+    if !dist.build.processor.is_native() {
+        command.args(["--target", &format!("{}-linux", dist.build.processor.0)]);
+    }
+    if !tree.path("libraries").exists() {
+        command.args(["--without", "capi"]);
+    }
+    output(&mut command)?;
+    collect(dist, &stage, ".rpm")
+}
+
+/// The directory of a stage that stands for the unpacked sources.
+const TREE: &str = "tree";
+
+/// Builds what the packages contain, and returns their stage and the command of their tool. That
+/// finds the programs through links, whose names need no quotes for make, rpm or a shell.
+fn prepare(
+    dist: &mut Dist,
+    tool: &str,
+    (needed, package): (&str, &str),
+) -> Result<(Stage, Command), String> {
+    if !is_in_path(needed) {
+        return Err(format!("{needed} is missing; Debian has it in the package {package}"));
+    }
+    let stage = dist.stage(tool)?;
+    let tree = stage.below(TREE);
+    tree.link(std::env::current_exe().map_err(|error| format!("xtask: {error}"))?, "xtask")?;
+    tree.link(dist.build.program(&dist.root)?, "program")?;
+    let libraries = match dist.is_prebuilt {
+        true => dist.build.existing_libraries()?,
+        false => Some(dist.build.libraries(&dist.root)?),
+    };
+    match libraries {
+        Some(libraries) => tree.link(libraries, "libraries")?,
+        None => println!("skipped the C library's packages: name its directory with --libraries"),
+    }
+    let mut command = Command::new(tool);
+    command.current_dir(&tree.0).env("SOURCE_DATE_EPOCH", &dist.epoch_seconds);
+    command.env("XTASK", "./xtask");
+    command.env("XTASK_FLAGS", "--program program --libraries libraries --strip");
+    Ok((stage, command))
+}
+
+/// Moves the finished packages to the output directory.
+fn collect(dist: &Dist, stage: &Stage, ending: &str) -> Result<(), String> {
+    for name in names_in(&stage.0)?.iter().filter(|name| name.ends_with(ending)) {
+        let package = dist.out.join(name);
+        fs::rename(stage.path(name), &package).map_err(failed(&package))?;
+        println!("{}", package.display());
+    }
+    Ok(())
+}

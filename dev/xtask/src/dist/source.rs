@@ -1,0 +1,93 @@
+//! The source tarball: the repository, all crates that it depends on, the directory `debian` and
+//! the spec. Packages are built from it without a network.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{Dist, VERSION, packages};
+use crate::install::BUILT_EXAMPLES;
+use crate::process::{cargo, output, text};
+use crate::stage::{Stage, failed, files_below, names_in, read};
+
+/// How the names of crates for Windows and WebAssembly begin. They are a large part of all bytes,
+/// and contain compiled code, which distributions do not accept in sources.
+const FOREIGN_CRATES: &[&str] = &["wasi", "windows", "wit-bindgen"];
+
+const USE_VENDORED: &str = "
+[source.crates-io]
+replace-with = \"vendored-sources\"
+
+[source.vendored-sources]
+directory = \"vendor\"
+";
+
+pub fn tarball(dist: &mut Dist) -> Result<(), String> {
+    let root = &dist.root;
+    if root.join("vendor").exists() {
+        println!("skipped: this is an unpacked source tarball");
+        return Ok(());
+    }
+    let (stage, name) = (dist.stage("source")?, format!("oxkeeper-{VERSION}"));
+    let tree = stage.below(&name);
+    for file in files(dist)? {
+        let from = root.join(&file);
+        if let Ok(to) = fs::read_link(&from) {
+            tree.link(to, &file)?;
+        } else {
+            let mode = fs::metadata(&from).map_err(failed(&from))?.permissions().mode();
+            tree.copy(&from, &file, if mode & 0o100 == 0 { 0o644 } else { 0o755 })?;
+        }
+    }
+
+    let vendor = tree.below("vendor");
+    let mut download = cargo(root);
+    download.args(["vendor", "--locked", "--versioned-dirs", "--respect-source-config"]);
+    output(download.arg(&vendor.0))?;
+    for name in names_in(&vendor.0)? {
+        if FOREIGN_CRATES.iter().any(|start| name.starts_with(start)) {
+            keep_manifest_only(&vendor.path(&name))?;
+        }
+    }
+    let settings = ".cargo/config.toml";
+    tree.text(settings, &(read(&root.join(settings))? + USE_VENDORED))?;
+
+    packages::write_debian(dist, &tree)?;
+    packages::write_spec(dist, &tree)?;
+    dist.publish(&stage, &format!("{name}.tar.xz"))
+}
+
+/// Lists the files that git tracks. In a tree without git, lists all that no build has made.
+fn files(dist: &Dist) -> Result<Vec<String>, String> {
+    let root = &dist.root;
+    let mut files = if root.join(".git").exists() {
+        let listed = text(Command::new("git").args(["ls-files", "-z"]).current_dir(root))?;
+        listed.split_terminator('\0').map(String::from).collect()
+    } else {
+        let mut files = files_below(root, &["target", "node_modules", "__pycache__"])?;
+        let is_built = |file: &str| file.split('/').any(|step| BUILT_EXAMPLES.contains(&step));
+        files.retain(|file| !(file.starts_with("examples/") && is_built(file)));
+        files.retain(|file| !file.starts_with("data/") && !root.join(file).starts_with(&dist.out));
+        files
+    };
+    // Git also lists files whose deletion has not been committed.
+    files.retain(|file| root.join(file).symlink_metadata().is_ok());
+    Ok(files)
+}
+
+/// Empties a vendored crate. Cargo needs the manifest of every crate in `Cargo.lock`, but the code
+/// only of those that it compiles.
+fn keep_manifest_only(directory: &Path) -> Result<(), String> {
+    let checksums = ".cargo-checksum.json";
+    let manifest = read(&directory.join("Cargo.toml"))?;
+    let mut sums: Value = serde_json::from_str(&read(&directory.join(checksums))?)
+        .map_err(|error| format!("{}: {error}", directory.join(checksums).display()))?;
+    sums["files"] = serde_json::json!({});
+    let emptied = Stage::empty(directory.to_owned())?;
+    emptied.text("Cargo.toml", &manifest)?;
+    emptied.text("src/lib.rs", "")?;
+    emptied.text(checksums, &sums.to_string())
+}
