@@ -1,17 +1,27 @@
 //! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and
 //! started.
 
+#[path = "packages/arm64.rs"]
+mod arm64;
+#[path = "packages/examples.rs"]
+mod examples;
+#[path = "packages/reloads.rs"]
+mod reloads;
+#[path = "packages/root.rs"]
+mod root;
+#[path = "packages/source.rs"]
+mod source;
+
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::conversation::Conversation;
 use oxkeeper_compat_tests::directory::dump;
-use oxkeeper_compat_tests::ensemble::POLL;
 use oxkeeper_compat_tests::subject::{
     Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
     oxkeeper_program, serves, target_directory, workspace,
@@ -20,20 +30,37 @@ use oxkeeper_compat_tests::tools::{Outcome, run};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
-/// Builds all packages once for all tests of this file.
+use root::{Network, Root};
+
+/// Texts in the notices of the C library and of the program.
+const LIBRARY_NOTICES: &[&str] = &["The Rust Project Developers", "Unicode, Inc", "\nlibc v"];
+const PROGRAM_NOTICES: &[&str] = &["The Rust Project Developers", "aws-lc/LICENSE", "\nsnap v"];
+
+/// Whether this is the soak, which also runs what takes too long for CI.
+fn is_long() -> bool {
+    std::env::var("OXKEEPER_CASES").as_deref() == Ok("all")
+}
+
+/// Runs `cargo xtask dist`.
+fn build_into(directory: &Path, arguments: &[&str]) {
+    must("cargo", &[&["xtask", "dist", "--quick", "--out", text(directory)], arguments].concat());
+}
+
+/// Packages the program and the C library that are being tested.
+fn package_into(directory: &Path, kinds: &[&str]) {
+    let (program, libraries) = (oxkeeper_program(), libraries());
+    let given = ["--program", text(&program), "--libraries", text(&libraries)];
+    build_into(directory, &[kinds, &given].concat());
+}
+
+/// Builds all binary packages once for all tests of this file.
 fn dist() -> &'static Path {
     static DIST: OnceLock<TemporaryDirectory> = OnceLock::new();
     let built = DIST.get_or_init(|| {
         let directory = TemporaryDirectory::new();
-        let mut command = Command::new("cargo");
-        command
-            .args(["xtask", "dist", "--quick", "--program"])
-            .arg(oxkeeper_program())
-            .arg("--out")
-            .arg(&directory.path);
-        command.arg("--libraries").arg(libraries());
-        let outcome = run(command, &workspace(), "");
-        assert_eq!(outcome.code, Some(0), "{}{}", outcome.output, outcome.errors);
+        package_into(&directory.path, &["tarball", "deb", "rpm", "image", "debug-image"]);
+        // The value is never dropped, so at least the large part is removed.
+        fs::remove_dir_all(directory.path.join("stage")).expect("there");
         directory
     });
     &built.path
@@ -53,12 +80,30 @@ fn libraries() -> PathBuf {
 }
 
 fn built(ending: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dist()).expect("built").flatten().map(|entry| entry.path());
-    let mut found: Vec<PathBuf> =
-        entries.filter(|path| path.to_string_lossy().ends_with(ending)).collect();
+    entries(dist(), ending)
+}
+
+/// Lists the entries of a directory whose names end like this, sorted. There must be one.
+fn entries(directory: &Path, ending: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(directory).expect("built").flatten().map(|entry| entry.path());
+    let mut found: Vec<PathBuf> = all.filter(|path| text(path).ends_with(ending)).collect();
     found.sort();
-    assert!(!found.is_empty(), "no {ending} was built");
+    assert!(!found.is_empty(), "{} has no {ending}", directory.display());
     found
+}
+
+fn assert_notices(directory: &Path, wanted: &[&str]) {
+    let file = directory.join("NOTICES");
+    let notices = fs::read_to_string(&file).unwrap_or_default();
+    for text in wanted {
+        assert!(notices.contains(text), "{} lacks {text:?}", file.display());
+    }
+}
+
+fn assert_lintian_is_content(files: &[PathBuf]) {
+    let mut arguments = vec!["--allow-root", "--fail-on", "error,warning"];
+    arguments.extend(files.iter().map(|path| text(path)));
+    must("lintian", &arguments);
 }
 
 fn program(name: &str, arguments: &[&str]) -> Outcome {
@@ -85,14 +130,12 @@ fn wait_until_serving(port: u16, log: impl Fn() -> String) {
 #[test]
 fn debian_packages_pass_lintian() {
     let packages = built(".deb");
-    let mut arguments = vec!["--allow-root", "--fail-on", "error"];
     // lintian checks each of the thousand objects in the development packages' archives, which
-    // takes too long for CI.
-    let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
-    arguments.extend(
-        packages.iter().map(|path| text(path)).filter(|path| is_long || !path.contains("-dev_")),
-    );
-    must("lintian", &arguments);
+    // takes too long for CI. The two libraries are packaged alike.
+    let mut checked = packages.clone();
+    checked
+        .retain(|path| is_long() || !["-dev_", "-st2_"].iter().any(|it| text(path).contains(it)));
+    assert_lintian_is_content(&checked);
     let server = packages
         .iter()
         .find(|path| text(path).contains("/oxkeeper_"))
@@ -125,6 +168,7 @@ fn debian_packages_pass_lintian() {
         "./usr/bin/oxkeeper",
         "man1/oxkeeper.1.gz",
         "man1/oxkeeper-backup.1.gz",
+        "doc/oxkeeper-bin/NOTICES",
         "completions/oxkeeper",
     ] {
         assert!(content.lines().any(|line| line.ends_with(wanted)), "{wanted}: {content}");
@@ -156,57 +200,41 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
             must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
         }
     }
-    let libraries = fs::read_dir(directory.path.join("usr/lib"))
-        .expect("there")
-        .flatten()
-        .next()
-        .expect("the architecture's")
-        .path();
-    let source = directory.path.join("version.c");
+    for documents in entries(&directory.path.join("usr/share/doc"), "") {
+        assert_notices(&documents, LIBRARY_NOTICES);
+    }
     let code = "#include <stdio.h>\n#include <zookeeper/zookeeper.h>\nint main(void) { \
                 puts(zoo_version_str()); return zerror(ZOK) == 0; }\n";
-    fs::write(&source, code).expect("writable");
-    for (kind, links) in [
-        ("mt", vec!["-lzookeeper_mt"]),
-        ("st", vec!["-lzookeeper_st"]),
-        ("archive", vec!["-l:libzookeeper_st.a", "-lm"]),
+    fs::write(directory.path.join("version.c"), code).expect("writable");
+    let project = "cmake_minimum_required(VERSION 3.16)\nproject(version C)\n\
+                   find_package(ZooKeeper REQUIRED COMPONENTS st)\n\
+                   add_executable(version version.c)\n\
+                   target_link_libraries(version ZooKeeper::st_static)\n";
+    fs::write(directory.path.join("CMakeLists.txt"), project).expect("writable");
+    for build in [
+        "cc -o version version.c $(pkg-config --cflags --libs libzookeeper_st)",
+        "cc -o version version.c $(pkg-config --cflags --libs --static libzookeeper_mt | sed \
+         s/-lzookeeper_mt/-l:libzookeeper_mt.a/)",
+        "rm version; cmake . >&2; make >&2",
     ] {
-        let program = directory.path.join(kind);
-        let mut arguments = vec!["-o", text(&program), text(&source), "-DTHREADED"];
-        let (include, library) = (
-            format!("-I{}", text(&directory.path.join("usr/include"))),
-            format!("-L{}", text(&libraries)),
+        let shell = examples::shell_with(&directory.path, &format!("{build}; ./version"));
+        let outcome = run(shell, &directory.path, "");
+        assert!(
+            outcome.code == Some(0) && outcome.output.starts_with("3."),
+            "{build}: {outcome:?}"
         );
-        arguments.extend([include.as_str(), library.as_str()]);
-        arguments.extend(links);
-        must("gcc", &arguments);
-        let mut command = Command::new(&program);
-        command.env("LD_LIBRARY_PATH", &libraries);
-        let outcome = run(command, &directory.path, "");
-        assert!(outcome.code == Some(0) && outcome.output.starts_with("3."), "{kind}: {outcome:?}");
     }
 }
 
 #[test]
 fn two_builds_are_the_same() {
     let again = TemporaryDirectory::new();
-    let (program, libraries) = (oxkeeper_program(), libraries());
-    let what =
-        ["--program", text(&program), "--libraries", text(&libraries), "--out", text(&again.path)];
-    must(
-        "cargo",
-        &[&["xtask", "dist", "deb", "tarball", "image", "debug-image", "--quick"][..], &what]
-            .concat(),
-    );
-    for ending in [".deb", ".tar.gz", "-image.tar"] {
-        for path in built(ending) {
-            let other = again.path.join(path.file_name().expect("a name"));
-            assert!(
-                fs::read(&path).expect("built") == fs::read(other).expect("built"),
-                "{} differs",
-                path.display()
-            );
-        }
+    let all = ["tarball", "image", "debug-image", "deb"];
+    package_into(&again.path, if is_long() { &all } else { &all[..2] });
+    for path in entries(&again.path, "").iter().filter(|path| path.is_file()) {
+        let first = dist().join(path.file_name().expect("a name"));
+        let is_same = fs::read(path).expect("built") == fs::read(first).expect("built");
+        assert!(is_same, "{} differs", path.display());
     }
 }
 
@@ -219,6 +247,8 @@ fn the_unit_is_sound_and_hardened() {
         fs::read_to_string(workspace().join("packaging/systemd/oxkeeper.service")).expect("there");
     let source: String = source
         .replace("/usr/share/zookeeper/bin/zkServer.sh", "/bin/true")
+        .replace("/usr/share/oxkeeper/before-start", "/bin/true")
+        .replace("/usr/bin/oxkeeper", "/bin/true")
         .replace("Documentation=man:oxkeeper(1)\n", "");
     fs::write(&unit, source).expect("writable");
     let verdict = program("systemd-analyze", &["verify", "--man=no", text(&unit)]);
@@ -238,10 +268,13 @@ fn scripts_pass_shellcheck() {
     files.extend(
         ["postinst", "prerm", "postrm"].map(|name| packaging.join("deb/oxkeeper").join(name)),
     );
+    let of_systemd = entries(&packaging.join("systemd"), "").into_iter();
+    files.extend(of_systemd.filter(|file| file.extension().is_none()));
+    files.extend([packaging.join("deb/zkEnv.sh"), workspace().join("compat-tests/qemu/oxkeeper")]);
     for file in files {
         // Excludes warnings about sourced files, intended word splitting, and variables of sourced
         // files.
-        let shell = if text(&file).contains("/bin/") { "--shell=bash" } else { "--shell=sh" };
+        let shell = if text(&file).ends_with(".sh") { "--shell=bash" } else { "--shell=sh" };
         must(
             "shellcheck",
             &[shell, "--exclude=SC1090,SC1091,SC2034,SC2048,SC2086,SC2154,SC2206", text(&file)],
@@ -436,6 +469,7 @@ fn the_tarball_runs_as_apaches_does() {
     ] {
         assert!(home.join(wanted).exists(), "{wanted} is missing");
     }
+    assert_notices(&home, PROGRAM_NOTICES);
     // As in tutorials: two configurations, `myid` in each data directory, ids 0 and 1.
     let port = free_port();
     let data = directory.path.join("data");
@@ -521,6 +555,9 @@ fn runs_in_a_chroot(image: &Path) {
         ],
     );
     assert_eq!(sum[..64], digest_after(&config, "diff_ids"), "the layer's digest");
+    assert_notices(&root.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
+    // CI's program is linked dynamically, so the image has this machine's glibc.
+    assert!(root.join("usr/share/doc/libc6/copyright").exists());
     let port = free_port();
     let servers = format!("server.3=localhost:2888:3888;{port}");
     let log = directory.path.join("log");
@@ -598,29 +635,12 @@ fn the_static_program_runs_in_an_empty_root() {
     let directory = TemporaryDirectory::new();
     let ordinary = oxkeeper_program();
     let out = directory.path.join("out");
-    must(
-        "cargo",
-        &[
-            "xtask",
-            "dist",
-            "static",
-            "--build-static",
-            "--debug",
-            "--program",
-            text(&ordinary),
-            "--out",
-            text(&out),
-        ],
-    );
-    let archive = fs::read_dir(&out)
-        .expect("built")
-        .flatten()
-        .map(|entry| entry.path())
-        .find(|path| text(path).ends_with(".tar.gz"));
+    build_into(&out, &["static", "--build-static", "--debug", "--program", text(&ordinary)]);
     let unpacked = directory.path.join("unpacked");
     fs::create_dir(&unpacked).expect("writable");
-    must("tar", &["xzf", text(&archive.expect("a tarball")), "-C", text(&unpacked)]);
+    must("tar", &["xzf", text(&entries(&out, ".tar.gz")[0]), "-C", text(&unpacked)]);
     let found = must("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
+    assert_notices(entries(&unpacked, "")[0].as_path(), &["aws-lc/LICENSE", "\nmusl: MIT\n"]);
     let root = directory.path.join("root");
     fs::create_dir_all(root.join("etc")).expect("writable");
     fs::copy(found.trim(), root.join("oxkeeper")).expect("copy");
@@ -658,20 +678,37 @@ fn the_static_program_runs_in_an_empty_root() {
 }
 
 #[test]
-fn the_rpm_installs_into_a_root() {
+fn the_rpms_install_into_a_root() {
+    assert_rpms_install(&built(".rpm"));
+}
+
+fn assert_rpms_install(packages: &[PathBuf]) {
     let directory = TemporaryDirectory::new();
     let root = directory.path.join("root");
     fs::create_dir(&root).expect("writable");
-    let package = &built(".rpm")[0];
+    let [package, devel, libs] = packages else { panic!("three are built: {packages:?}") };
+    let licences = must("rpm", &["-qp", "--qf", "%{LICENSE}", text(package)]);
+    assert!(licences.contains("AND BSD-3-Clause AND ISC AND MIT"), "{licences}");
+    let provided = must("rpm", &["-qp", "--provides", text(libs), text(devel)]);
+    for wanted in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.6"] {
+        assert!(provided.contains(wanted), "{wanted}: {provided}");
+    }
     let provided = must("rpm", &["-qp", "--provides", text(package)]);
     assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
     // The root directory has neither a shell for scripts nor the required packages.
-    must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
+    for package in [package, libs, devel] {
+        must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
+    }
+    let licences = root.join("usr/share/licenses");
+    assert_notices(&licences.join("oxkeeper"), PROGRAM_NOTICES);
+    assert_notices(&licences.join("oxkeeper-libs"), LIBRARY_NOTICES);
+    assert_notices(&licences.join("oxkeeper-devel"), LIBRARY_NOTICES);
     let version = program(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
     assert!(version.output.contains("Apache ZooKeeper 3.9.6"), "{version:?}");
     for wanted in [
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",
+        "usr/lib64/cmake/zookeeper/zookeeper-config.cmake",
         "var/lib/zookeeper",
     ] {
         assert!(root.join(wanted).exists(), "{wanted}");
@@ -734,213 +771,6 @@ fn systemd_is_notified_of_start_health_and_stop() {
     }
 }
 
-/// `/proc` in a root directory, unmounted when dropped.
-struct Mounted(PathBuf);
-
-impl Mounted {
-    fn proc(root: &Path) -> Mounted {
-        let at = root.join("proc");
-        must("mount", &["-t", "proc", "proc", text(&at)]);
-        Mounted(at)
-    }
-}
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        // Unmounts lazily, since a process of the test may still use it.
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
-
-/// A root directory with a distribution. After [`Root::boot`], systemd runs in it as process 1 of
-/// its own namespaces, on this machine's network.
-struct Root {
-    path: PathBuf,
-    directory: TemporaryDirectory,
-    _proc: Mounted,
-    booted: Option<Booted>,
-}
-
-/// Prepares the mount namespace that systemd expects in a container.
-const ENTER: &str = r#"
-set -e
-mount --make-rprivate /
-mount --bind "$1" "$1"
-cd "$1"
-mount -t proc proc proc
-mount -t tmpfs -o mode=755 tmpfs dev
-for name in null zero full random urandom tty; do touch dev/$name; mount --bind /dev/$name dev/$name; done
-mkdir dev/shm
-ln -s /proc/self/fd dev/fd
-ln -s pts/ptmx dev/ptmx
-mount -t sysfs -o ro sysfs sys
-mount -t cgroup2 cgroup2 sys/fs/cgroup
-mount -t tmpfs -o mode=755 tmpfs run
-pivot_root . mnt
-umount -l /mnt
-exec env -i container=oci PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd --show-status=false --log-target=console
-"#;
-
-/// A running systemd; dropping it ends all its processes.
-struct Booted {
-    outside: Child,
-    first: String,
-    group: PathBuf,
-}
-
-impl Booted {
-    fn start(root: &Path) -> Booted {
-        let mounts = fs::read_to_string("/proc/mounts").expect("readable");
-        let groups = mounts
-            .lines()
-            .filter_map(|line| line.split_once(" cgroup2 ")?.0.split_once(' '))
-            .map(|(_, at)| at)
-            .next();
-        let group = Path::new(groups.expect("this test needs cgroup2"))
-            .join(format!("oxkeeper-test-{}", std::process::id()));
-        fs::create_dir(&group).expect("root may make a control group");
-        let enter = format!(
-            "echo $$ > {}/cgroup.procs; exec unshare --mount --pid --ipc --uts --cgroup --fork sh \
-             -c \"$1\" sh \"$2\"",
-            text(&group)
-        );
-        let log = fs::File::create(root.join("root/systemd.log")).expect("writable");
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", &enter, "sh", ENTER])
-            .arg(root)
-            .stdout(log.try_clone().expect("a file"))
-            .stderr(log);
-        let mut booted =
-            Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
-        assert!(
-            Wait::USUAL.every(Duration::from_millis(200)).holds(|| booted.is_up()),
-            "systemd does not come up: {}",
-            fs::read_to_string(root.join("root/systemd.log")).unwrap_or_default()
-        );
-        booted
-    }
-
-    fn is_up(&mut self) -> bool {
-        self.first =
-            program("pgrep", &["-P", &self.outside.id().to_string()]).output.trim().to_owned();
-        // Before that, the process is still the shell in this machine's root.
-        let is_systemd = fs::read_to_string(format!("/proc/{}/comm", self.first))
-            .is_ok_and(|name| name.trim() == "systemd");
-        let enter = [
-            "-t",
-            &self.first,
-            "-m",
-            "-p",
-            "-u",
-            "-i",
-            "-C",
-            "-r",
-            "-w",
-            "systemctl",
-            "is-system-running",
-        ];
-        is_systemd && program("nsenter", &enter).output.trim() == "running"
-    }
-}
-
-impl Drop for Booted {
-    fn drop(&mut self) {
-        if !self.first.is_empty() {
-            let _ = Command::new("kill").args(["-9", &self.first]).status();
-        }
-        let _ = self.outside.kill();
-        let _ = self.outside.wait();
-        // The group also lists processes that the kernel is still removing.
-        let _ = POLL.within(Duration::from_secs(10)).holds(|| {
-            let below = program(
-                "find",
-                &[
-                    text(&self.group),
-                    "-depth",
-                    "-mindepth",
-                    "1",
-                    "-type",
-                    "d",
-                    "-exec",
-                    "rmdir",
-                    "{}",
-                    "+",
-                ],
-            );
-            below.code == Some(0) && fs::remove_dir(&self.group).is_ok()
-        });
-    }
-}
-
-impl Root {
-    fn make(packages: &str) -> Root {
-        assert!(is_root(), "this test needs root for its chroot");
-        let directory = TemporaryDirectory::new();
-        let path = directory.path.join("root");
-        must(
-            "debootstrap",
-            &["--variant=minbase", &format!("--include={packages}"), "bookworm", text(&path)],
-        );
-        // Java's package needs `/proc`.
-        let mounted = Mounted::proc(&path);
-        let root = Root { path, directory, _proc: mounted, booted: None };
-        root.deny_services();
-        root
-    }
-
-    /// Prevents packages from starting services, whose ports may be in use on this machine.
-    fn deny_services(&self) {
-        let policy = self.path.join("usr/sbin/policy-rc.d");
-        fs::write(&policy, "#!/bin/sh\nexit 101\n").expect("writable");
-        must("chmod", &["755", text(&policy)]);
-    }
-
-    /// Starts systemd; from now on packages start their services.
-    fn boot(&mut self) {
-        fs::remove_file(self.path.join("usr/sbin/policy-rc.d")).expect("there");
-        self.booted = Some(Booted::start(&self.path));
-    }
-
-    fn run(&self, script: &str) -> Outcome {
-        let mut command = match &self.booted {
-            None => {
-                let mut command = Command::new("chroot");
-                command.arg(&self.path);
-                command
-            }
-            Some(booted) => {
-                let mut command = Command::new("nsenter");
-                command.args(["-t", &booted.first, "-m", "-p", "-u", "-i", "-C", "-r", "-w"]);
-                command
-            }
-        };
-        command
-            .args(["sh", "-ec", script])
-            .env("DEBIAN_FRONTEND", "noninteractive")
-            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-        run(command, &self.directory.path, "")
-    }
-
-    fn must(&self, script: &str) -> String {
-        let outcome = self.run(script);
-        assert_eq!(outcome.code, Some(0), "{script}: {}{}", outcome.output, outcome.errors);
-        outcome.output
-    }
-
-    /// Returns a property of the service.
-    fn property(&self, name: &str) -> String {
-        self.must(&format!("systemctl show -P {name} oxkeeper")).trim().to_owned()
-    }
-
-    fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let report =
-            "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper";
-        let wait = Wait::USUAL.every(Duration::from_millis(100));
-        assert!(wait.holds(is_so), "{what}: {}", self.run(report).output);
-    }
-}
-
 /// Tests the unit under systemd: it is ready when the server serves, runs as its user, is restarted
 /// after a hang, a kill, or a corrected configuration, and stops cleanly.
 fn serves_as_a_service(root: &Root, port: u16) {
@@ -999,7 +829,7 @@ fn serves_as_a_service(root: &Root, port: u16) {
 #[test]
 #[ignore = "waits for cargo xtask soak: a debootstrap and a JRE are fetched"]
 fn debians_packages_are_replaced_and_restored() {
-    let mut root = Root::make("adduser,init-system-helpers,ca-certificates,systemd,systemd-sysv");
+    let mut root = Root::make();
     root.must(
         "apt-get -qq update; apt-get -qq -y --no-install-recommends install zookeeper zookeeperd \
          zookeeper-bin",
@@ -1037,11 +867,8 @@ fn debians_packages_are_replaced_and_restored() {
     );
     drop(made);
     root.must("chown -R zookeeper:zookeeper /var/lib/zookeeper");
-    for package in built(".deb") {
-        fs::copy(&package, root.path.join("root").join(package.file_name().expect("a name")))
-            .expect("copy");
-    }
-    root.boot();
+    root.bring(&built(".deb"));
+    root.boot(Network::Shared);
     let installed = root.must(
         "apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb",
     );
@@ -1095,6 +922,7 @@ fn debians_packages_are_replaced_and_restored() {
         "apt-get -qq -y --no-install-recommends install libzookeeper-mt2; apt-get -qq -y purge \
          liboxkeeper-st2 zookeeper-bin",
     );
+    reloads::reloads_as_a_service(&root, port);
     serves_as_a_service(&root, port);
     root.must("systemctl stop oxkeeper");
     root.deny_services();

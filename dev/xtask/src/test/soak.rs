@@ -7,7 +7,9 @@ use std::path::Path;
 
 use super::step::{Programs, Scope, Step};
 use super::{black_box, checks, runner};
-use crate::prerequisites::{COMPILERS, HBASE, HELM, KAFKA, MICROMAMBA, Need, XFS};
+use crate::clients::target;
+use crate::prerequisites::{ARM64, COMPILERS, HBASE, HELM, KAFKA, MICROMAMBA, MUSL, Need, XFS};
+use crate::processor::Processor;
 
 const LIMIT_MINUTES: u64 = 12 * 60;
 
@@ -30,6 +32,22 @@ static OPTIONAL: &[(&str, &str, &Need)] = &[
     ("resources", "xfs", &XFS),
 ];
 
+/// Tests of the file `packages` that compile the whole program, and so have steps of their own:
+/// the step, and a part of the tests' names.
+const REBUILDING: &[(&str, &str)] = &[
+    ("source packages", "source::packages"),
+    ("cargo install", "source::cargo_install"),
+    ("static program", "the_static_program"),
+    (ARM64_PACKAGES, "arm64::"),
+];
+
+const ARM64_BUILD: &str = "arm64 build";
+const ARM64_PACKAGES: &str = "arm64 packages";
+
+/// Test programs that start a program of their own processor, as a pattern of the shell. The
+/// kernel refuses that unless qemu is registered with binfmt_misc, which containers cannot do.
+const STARTING_PROGRAMS: &str = "certs-*|end-*|secured-*|smoke-*";
+
 /// Runs `cargo xtask soak [--only STEP...]`.
 ///
 /// # Errors
@@ -49,8 +67,18 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         _ => return Err("usage: cargo xtask soak [--only STEP...]".to_owned()),
     }
     println!("OXKEEPER_SEED={seed}");
-    runner::run(root, checks::in_one_lane(steps))
+    runner::run(root, with_builds(steps))
         .map_err(|reason| format!("{reason}; OXKEEPER_SEED={seed} repeats this soak"))
+}
+
+/// Puts the builds that the steps need before them.
+fn with_builds(steps: Vec<Step>) -> Vec<Step> {
+    let mut steps = checks::in_one_lane(steps);
+    if let Some(first) = steps.iter().position(|step| step.after.contains(&ARM64_BUILD)) {
+        let build = Step::xtask(ARM64_BUILD, &["build", "program", "--target", "arm64", "--debug"]);
+        steps.insert(first, build.needs(&[&ARM64]));
+    }
+    steps
 }
 
 fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
@@ -78,11 +106,59 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
         steps.push(match file.as_str() {
             "hbase" => step.needs(&[&HBASE]),
             "kafka" => step.needs(&[&KAFKA]),
+            "packages" => {
+                REBUILDING.iter().fold(step, |step, (_, word)| step.args(&["--skip", word]))
+            }
             _ => step,
         });
     }
+    steps.extend(REBUILDING.iter().map(|(name, word)| {
+        let step = black_box(name, "packages").args(&["--ignored", word]);
+        match *name {
+            ARM64_PACKAGES => with_debug_server(step).needs(&[&ARM64]).after(&[checks::C_LIBRARY]),
+            "static program" => with_debug_server(step).needs(&[&MUSL]),
+            _ => step,
+        }
+    }));
+    steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
+}
+
+/// Returns the step of a file under another name, and without the builds that the file needs in CI.
+fn black_box(name: &str, file: &str) -> Step {
+    Step { name: name.to_owned(), after: Vec::new(), ..black_box::step(file, Scope::Package) }
+}
+
+fn with_debug_server(step: Step) -> Step {
+    step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[checks::DEBUG_BUILD])
+}
+
+/// Returns the steps that run tests on programs for arm64, which qemu emulates.
+fn under_qemu(root: &Path) -> [Step; 3] {
+    let (triple, emulator) = ("aarch64-unknown-linux-gnu", Processor::ARM64.emulator().join(" "));
+    let script = format!(
+        r#"case ${{0##*/}} in {STARTING_PROGRAMS}) echo "left out: $0" ;; *) exec {emulator} "$0" "$@" ;; esac"#
+    );
+    let emulated = |name, file| {
+        black_box(name, file)
+            .env("OXKEEPER_BIN", root.join("compat-tests/qemu/oxkeeper"))
+            .env("OXKEEPER_ARM64", target().join(triple).join("debug/oxkeeper"))
+            .after(&[ARM64_BUILD])
+    };
+    let unit_tests = ["cargo", "test", "--no-fail-fast", "--tests", "--target", triple, "--config"];
+    [
+        Step::new("arm64 unit tests", &unit_tests)
+            .args(&[format!("target.{triple}.runner = ['sh', '-c', '{script}']")])
+            .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Processor::ARM64.tool("gcc"))
+            .needs(&[&ARM64]),
+        emulated("arm64 conversations", "scripts"),
+        emulated("arm64 ensembles", "mixed")
+            .args(&["--exact", "mixtures_lose_no_write"])
+            .env("OXKEEPER_CASES", "oxkeeper oxkeeper led by oxkeeper")
+            .env("OXKEEPER_NATIVE", target().join("debug/oxkeeper"))
+            .after(&[checks::DEBUG_BUILD]),
+    ]
 }
 
 #[cfg(test)]
@@ -99,5 +175,19 @@ mod tests {
         }
         let seed = ("OXKEEPER_SEED", "4711".into());
         assert!(steps.iter().all(|step| step.environment.contains(&seed)));
+    }
+
+    #[test]
+    fn a_step_that_runs_alone_brings_only_the_builds_that_it_needs() {
+        for (name, builds) in [
+            ("source packages", &[][..]),
+            ("arm64 conversations", &[ARM64_BUILD]),
+            ("arm64 ensembles", &[checks::DEBUG_BUILD, ARM64_BUILD]),
+        ] {
+            let chosen = checks::named(steps(&workspace(), 1).unwrap(), &[name.to_owned()]);
+            let chosen = with_builds(chosen.unwrap());
+            let names: Vec<&str> = chosen.iter().map(|step| step.name.as_str()).collect();
+            assert_eq!(names, [builds, &[name]].concat());
+        }
     }
 }

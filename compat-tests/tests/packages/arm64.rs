@@ -1,0 +1,127 @@
+//! What `cargo xtask dist --target aarch64` builds, run under qemu.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, compile, on, output, output_within,
+};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_testkit::ChildGuard;
+
+use super::{
+    PROGRAM_NOTICES, assert_notices, build_into, entries, must, package_into, text,
+    wait_until_serving,
+};
+
+/// The largest pages that Linux has on arm64, as in some of Red Hat's kernels.
+const PAGE_BYTES: u64 = 65536;
+
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Returns the command that runs a program, and tells it that pages are large.
+fn emulated(program: &Path) -> Command {
+    let mut qemu = Command::new("qemu-aarch64");
+    qemu.args(["-L", "/usr/aarch64-linux-gnu", "-p", &PAGE_BYTES.to_string()]).arg(program);
+    qemu
+}
+
+/// The kernel cannot load a file whose segments are aligned to less than its pages.
+fn assert_fits_large_pages(file: &Path) {
+    let headers = must("readelf", &["-hlW", text(file)]);
+    let segments = headers.lines().filter(|line| line.trim_start().starts_with("LOAD"));
+    let alignment = |line: &str| u64::from_str_radix(line.rsplit_once("0x")?.1, 16).ok();
+    let least = segments.map(alignment).min().flatten();
+    assert!(headers.contains("AArch64") && least >= Some(PAGE_BYTES), "{headers}");
+}
+
+/// Starts a program as a server.
+fn serve(program: &Path, directory: &Path) -> (Server, ChildGuard) {
+    assert_fits_large_pages(program);
+    let options = Options::usual().property("zookeeper.extendedTypesEnabled", "true");
+    let server = Server::prepare(Subject::Oxkeeper, &options, directory);
+    let log = File::create(server.log_path()).expect("writable");
+    let mut command = emulated(program);
+    command.args(options.properties.iter().map(|(key, value)| format!("-D{key}={value}")));
+    command.arg(server.configuration()).stdout(log.try_clone().expect("a file")).stderr(log);
+    let running = ChildGuard::spawn(&mut command);
+    wait_until_serving(server.port, || fs::read_to_string(server.log_path()).unwrap_or_default());
+    (server, running)
+}
+
+#[test]
+#[ignore = "waits for cargo xtask soak: the whole program is built twice more"]
+fn packages_image_and_c_library_work() {
+    let directory = TemporaryDirectory::new();
+    let (out, unpacked) = (directory.path.join("out"), directory.path.join("unpacked"));
+    package_into(&out, &["image"]);
+    let kinds = ["deb", "rpm", "static", "image"];
+    build_into(&out, &[&kinds[..], &["--target", "aarch64", "--debug"]].concat());
+
+    let packages = entries(&out, "_arm64.deb");
+    assert_eq!((packages.len(), entries(&out, ".aarch64.rpm").len()), (5, 3));
+    for package in &packages {
+        must("dpkg-deb", &["-x", text(package), text(&unpacked)]);
+        let needs = must("dpkg-deb", &["-f", text(package), "Depends"]);
+        assert!(text(package).contains("-dev_") || needs.contains("libc6 (>="), "{needs}");
+    }
+    let (server, _running) = serve(&unpacked.join("usr/bin/oxkeeper"), &directory.path.join("deb"));
+    for threading in Threading::BOTH {
+        c_library_works(&unpacked, threading, &server);
+    }
+
+    // Engines choose by the processor, and `docker load` has an archive of its own.
+    let both = format!("oci-archive:{}", text(&entries(&out, "-image.tar")[0]));
+    let docker = format!("docker-archive:{}", text(&entries(&out, "-image-aarch64.tar")[0]));
+    for (image, processor) in [(&both, "amd64"), (&both, "arm64"), (&docker, "arm64")] {
+        let asked =
+            ["--override-arch", processor, "inspect", "--format", "{{.Architecture}}", image];
+        assert_eq!(must("skopeo", &asked).trim(), processor, "{image}");
+    }
+    let (blobs, files) = (directory.path.join("blobs"), directory.path.join("image"));
+    let to = format!("dir:{}", text(&blobs));
+    must("skopeo", &["--override-arch", "arm64", "copy", "--insecure-policy", &both, &to]);
+    let size = |path: &&std::path::PathBuf| fs::metadata(path).expect("there").len();
+    let blobs = entries(&blobs, "");
+    fs::create_dir(&files).expect("writable");
+    must(
+        "tar",
+        &["xzf", text(blobs.iter().max_by_key(size).expect("a layer")), "-C", text(&files)],
+    );
+    assert_notices(&files.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
+    let program = files.join("usr/bin/oxkeeper");
+    assert!(!must("readelf", &["-lW", text(&program)]).contains("INTERP"), "it is static");
+    serve(&program, &directory.path.join("static"));
+}
+
+/// Runs every function of the library, which must print what this machine's library prints, and
+/// the checks of `beyond.c`.
+fn c_library_works(unpacked: &Path, threading: Threading, server: &Server) {
+    let libraries = unpacked.join("usr/lib/aarch64-linux-gnu");
+    let library = libraries.join(format!("lib{}.so", threading.library()));
+    assert_fits_large_pages(&library);
+    let printed_by = |mut command: Command, arguments: &[&str]| {
+        command.arg(server.address().to_string()).args(arguments);
+        let (code, printed) = output_within(&mut command, TIMEOUT);
+        assert_eq!(code, 0, "{command:?}: {printed}");
+        printed
+    };
+    let foreign = |source: &str| {
+        let program = unpacked.join(source).with_extension("");
+        let mut gcc = Command::new("aarch64-linux-gnu-gcc");
+        gcc.args((threading == Threading::Multi).then_some("-DTHREADED"));
+        gcc.arg("-I").arg(unpacked.join("usr/include/zookeeper")).arg("-o").arg(&program);
+        output(gcc.arg(workspace().join("compat-tests/c").join(source)).arg(&library));
+        let mut command = emulated(&program);
+        command.env("LD_LIBRARY_PATH", &libraries);
+        command
+    };
+    let native = compile("api.c", threading, Implementation::Ours, &[]);
+    let expected = printed_by(on(&native.path, threading, Implementation::Ours), &["exact"]);
+    assert!(expected.lines().count() > 300, "{expected}");
+    assert_eq!(printed_by(foreign("api.c"), &["exact"]), expected, "{threading:?}");
+    let checks = printed_by(foreign("beyond.c"), &[]);
+    assert!(checks.trim_end().ends_with(" checks, 0 failures"), "{threading:?}: {checks}");
+}

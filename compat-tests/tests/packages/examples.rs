@@ -1,0 +1,134 @@
+//! The programs in `examples`, built and run with the commands that `docs/c-library.md` prints.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use oxkeeper_compat_tests::c_library::{output, prepared};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_testkit::{ChildGuard, Wait};
+
+use super::{built, entries, must, text};
+
+/// The server and the lock in the manual's commands.
+pub const SERVER: &str = "localhost:2181";
+const LOCK: &str = "/my-lock";
+
+/// Returns the blocks of commands in the manual that begin with a text.
+pub fn printed(beginning: &str) -> Vec<String> {
+    let page = fs::read_to_string(workspace().join("docs/c-library.md")).expect("the page");
+    let blocks = page.split("\n\n").filter_map(|block| block.strip_prefix("    "));
+    let wanted = blocks.filter(|block| block.starts_with(beginning));
+    wanted.map(|block| block.trim_end().replace("\n    ", "\n")).collect()
+}
+
+/// Returns the command that runs a script on the packages that were unpacked in a directory.
+pub fn shell_with(unpacked: &Path, script: &str) -> Command {
+    let libraries = &entries(&unpacked.join("usr/lib"), "-linux-gnu")[0];
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).current_dir(unpacked);
+    shell.env("PKG_CONFIG_LIBDIR", libraries.join("pkgconfig"));
+    shell.env("PKG_CONFIG_SYSROOT_DIR", unpacked).env("CMAKE_PREFIX_PATH", unpacked.join("usr"));
+    shell.env("LD_LIBRARY_PATH", libraries);
+    shell
+}
+
+/// A running example.
+struct Contender {
+    process: ChildGuard,
+    log: PathBuf,
+    _directory: TemporaryDirectory,
+}
+
+impl Contender {
+    fn start(mut command: Command) -> Self {
+        let directory = TemporaryDirectory::new();
+        let log = directory.path.join("log");
+        let file = File::create(&log).expect("writable");
+        command.stdin(Stdio::piped()).stdout(file.try_clone().expect("a file")).stderr(file);
+        Self { process: ChildGuard::spawn(&mut command), log, _directory: directory }
+    }
+
+    fn printed(&self) -> String {
+        fs::read_to_string(&self.log).expect("there")
+    }
+
+    fn wait_for(&self, line: &str) {
+        let has_line = || self.printed().lines().any(|printed| printed == line);
+        assert!(Wait::USUAL.holds(has_line), "{line:?} is not in {:?}", self.printed());
+    }
+
+    /// Ends its input, upon which it releases the lock.
+    fn release(&mut self) {
+        drop(self.process.stdin.take());
+        assert!(self.process.wait_for_exit().success(), "{}", self.printed());
+    }
+}
+
+/// Builds the examples and lets them contend for one lock. `shell` runs a script in a directory
+/// that contains `examples`, and `stop` ends the server.
+pub fn build_and_contend(shell: impl Fn(&str) -> Command, server: &str, stop: impl FnOnce()) {
+    let blocks = printed("cd examples/");
+    assert_eq!(blocks.len(), 4, "C with pkg-config and with CMake, Python, and Go");
+    let mut starts = Vec::new();
+    for block in &blocks {
+        let (build, start) = block.rsplit_once('\n').expect("the last line runs the program");
+        output(&mut shell(build));
+        let enter = build.lines().next().expect("a line");
+        starts.push(format!("{enter}; exec {}", start.replace(SERVER, server)));
+    }
+    let znode = |lock: &str, number: usize| format!("{lock}/lock-{number:010}");
+
+    // The first example comes twice, so that each of them has to wait.
+    let mut queue = Vec::new();
+    for (number, start) in starts.iter().chain(&starts[..1]).enumerate() {
+        let contender = Contender::start(shell(start));
+        contender.wait_for(&match number {
+            0 => format!("holding {}", znode(LOCK, 0)),
+            _ => format!("waiting for {}", znode(LOCK, number - 1)),
+        });
+        queue.push(contender);
+    }
+    for number in 0..queue.len() {
+        queue[number].wait_for(&format!("holding {}", znode(LOCK, number)));
+        for waiting in &queue[number + 1..] {
+            assert!(!waiting.printed().contains("holding"), "two hold it: {}", waiting.printed());
+        }
+        queue[number].release();
+    }
+
+    // A holder that loses its connection stops.
+    let holders = starts.iter().enumerate().map(|(number, start)| {
+        let lock = format!("{LOCK}-{number}");
+        let holder = Contender::start(shell(&start.replace(LOCK, &lock)));
+        holder.wait_for(&format!("holding {}", znode(&lock, 0)));
+        holder
+    });
+    let holders: Vec<Contender> = holders.collect();
+    stop();
+    for mut holder in holders {
+        holder.wait_for("the connection is lost");
+        assert_eq!(holder.process.wait_for_exit().code(), Some(1), "{}", holder.printed());
+    }
+}
+
+#[test]
+fn they_pass_their_linters_and_take_the_lock_in_turn() {
+    let directory = TemporaryDirectory::new();
+    for package in built(".deb").iter().filter(|path| text(path).contains("/liboxkeeper-mt")) {
+        must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
+    }
+    let shell = |script: &str| shell_with(&directory.path, script);
+    output(&mut shell(&printed("cp -r /usr/")[0].replace(" /usr/", " usr/")));
+    let ruff = prepared("ruff").join("bin/ruff");
+    for lint in [
+        "cd examples/c; cc -fsyntax-only -Wall -Wextra -Werror lock.c $(pkg-config --cflags \
+         libzookeeper_mt)",
+        r#"cd examples/python; "$RUFF" check; "$RUFF" format --diff"#,
+        r#"cd examples/go; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#,
+    ] {
+        output(shell(lint).env("RUFF", &ruff));
+    }
+    let mut server = Server::start(Subject::Oxkeeper, &Options::usual());
+    build_and_contend(shell, &server.address().to_string(), || server.kill());
+}

@@ -1,0 +1,82 @@
+//! Builds from the sources, as distributions and users of cargo do. Each test compiles the whole
+//! program, without optimisation.
+
+use std::fs::{self, File};
+use std::process::Command;
+
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_testkit::ChildGuard;
+
+use super::root::{Network, Root};
+use super::{
+    assert_lintian_is_content, assert_rpms_install, build_into, entries, examples, must, text,
+    wait_until_serving,
+};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Settings of both builds. They share their directories and flags, so that nothing is compiled
+/// twice; the spec leaves the flags to the distribution.
+const SETTINGS: &str = "
+export CARGO_TARGET_DIR=/root/target CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_DEV_DEBUG=false
+export DEB_BUILD_OPTIONS='noopt noautodbgsym' DPKG_DEB_COMPRESSOR_LEVEL=0
+cd /root/oxkeeper-*/
+";
+const RPMBUILD: &str = r#"
+eval "$(DEB_BUILD_MAINT_OPTIONS=hardening=+all dpkg-buildflags --export=sh)"
+export CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_SMALL_LTO=off
+export SOURCE_DATE_EPOCH=$(dpkg-parsechangelog -S Timestamp)
+cd /root
+unshare --net rpmbuild -tb --nodeps oxkeeper-*.tar.xz --define '_builddir /root' \
+    --define '_binary_payload w1.gzdio'
+"#;
+
+/// Builds the packages from the source tarball, in a Debian that has only their build dependencies
+/// and no network. Another bare Debian then installs them and follows the manual.
+#[test]
+#[ignore = "waits for cargo xtask soak: Debian's Rust is fetched, and builds the whole program"]
+fn packages_are_built_without_a_network_and_run_the_examples() {
+    let out = TemporaryDirectory::new();
+    build_into(&out.path, &["source"]);
+    let builder = Root::make();
+    builder.bring(&entries(&out.path, ".tar.xz"));
+    builder.must(&format!(
+        "apt-get -qq update; apt-get -qq install build-essential rpm
+        tar xf oxkeeper-{VERSION}.tar.xz
+        ln oxkeeper-{VERSION}.tar.xz oxkeeper_{VERSION}.orig.tar.xz
+        apt-get -qq build-dep ./oxkeeper-{VERSION}"
+    ));
+    builder.must(&format!("{SETTINGS} unshare --net dpkg-buildpackage -us -uc"));
+    builder.must(&format!("{SETTINGS} {RPMBUILD}"));
+    let home = builder.path.join("root");
+    assert_rpms_install(&entries(&entries(&home.join("rpmbuild/RPMS"), "")[0], ".rpm"));
+
+    let mut user = Root::make();
+    user.bring(&entries(&home, ".deb"));
+    user.must("apt-get -qq update");
+    examples::printed("apt-get install").iter().for_each(|block| _ = user.must(block));
+    user.must(&examples::printed("cp -r /usr/")[0]);
+    user.boot(Network::Own);
+    user.must("apt-get install ./oxkeeper_*_all.deb ./oxkeeper-bin_*.deb");
+    assert_eq!(user.property("ActiveState"), "active");
+    let stop = || _ = user.must("systemctl stop oxkeeper");
+    examples::build_and_contend(|script| user.shell(script), examples::SERVER, stop);
+
+    // The source package and all binary ones.
+    assert_lintian_is_content(&entries(&home, ".changes"));
+}
+
+/// Cargo takes what has been committed.
+#[test]
+#[ignore = "waits for cargo xtask soak: the whole program is built once more"]
+fn cargo_install_from_git_gives_a_program_that_serves() {
+    let directory = TemporaryDirectory::new();
+    let (url, prefix) = (format!("file://{}", text(&workspace())), text(&directory.path));
+    must("cargo", &["install", "--locked", "--git", &url, "oxkeeper", "--debug", "--root", prefix]);
+    let server = Server::prepare(Subject::Oxkeeper, &Options::default(), &directory.path);
+    let log = File::create(server.log_path()).expect("writable");
+    let mut command = Command::new(directory.path.join("bin/oxkeeper"));
+    command.arg(server.configuration()).stdout(log.try_clone().expect("a file")).stderr(log);
+    let _running = ChildGuard::spawn(&mut command);
+    wait_until_serving(server.port, || fs::read_to_string(server.log_path()).unwrap_or_default());
+}
