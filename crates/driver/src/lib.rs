@@ -28,3 +28,8 @@ pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending,
 
 /// The types of requests and events, so that callers need no dependency on this crate.
 pub use oxkeeper_client as client;
+
+/// Compiles the code in the manual's page.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/rust-client.md")]
+struct Manual;
