@@ -189,13 +189,10 @@ fn the_c_library_is_packaged_for_programs_and_for_builds() {
                 .iter()
                 .find(|path| text(path).contains(&name))
                 .unwrap_or_else(|| panic!("no {name}"));
-            let fields =
-                must("dpkg-deb", &["-f", text(package), "Provides", "Conflicts", "Replaces"]);
             for field in ["Provides", "Conflicts", "Replaces"] {
-                assert!(
-                    fields.contains(&format!("{field}: libzookeeper-{kind}{stands_for}")),
-                    "{field}: {fields}"
-                );
+                let value = must("dpkg-deb", &["-f", text(package), field]);
+                let wanted = format!("libzookeeper-{kind}{stands_for}");
+                assert!(value.split([' ', ',', '\n']).any(|it| it == wanted), "{field}: {value}");
             }
             must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
         }

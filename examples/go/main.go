@@ -35,7 +35,7 @@ var woken = make(chan struct{}, 1)
 // watcher runs on a thread of the library, which it must not block.
 //
 //export watcher
-func watcher(_ *C.zhandle_t, kind, state C.int, _ *C.char, _ unsafe.Pointer) {
+func watcher(client *C.zhandle_t, kind, state C.int, path *C.char, context unsafe.Pointer) {
 	if kind == C.ZOO_SESSION_EVENT && state != C.ZOO_CONNECTED_STATE {
 		// The session may expire without our hearing of it, and then somebody else gets the lock.
 		// So the work has to stop now. The server removes our znode when the session ends.

@@ -2,6 +2,7 @@
 //! program, without optimisation.
 
 use std::fs::{self, File};
+use std::path::Path;
 use std::process::Command;
 
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
@@ -40,19 +41,25 @@ fn packages_are_built_without_a_network_and_run_the_examples() {
     build_into(&out.path, &["source"]);
     let builder = Root::make();
     builder.bring(&entries(&out.path, ".tar.xz"));
+    // Only the security archive has a Rust that is new enough.
     builder.must(&format!(
-        "apt-get -qq update; apt-get -qq install build-essential rpm
+        "sed 's| bookworm |-security bookworm-security |' /etc/apt/sources.list \
+             >/etc/apt/sources.list.d/security.list
+        apt-get -qq update; apt-get -qq install build-essential rpm
         tar xf oxkeeper-{VERSION}.tar.xz
         ln oxkeeper-{VERSION}.tar.xz oxkeeper_{VERSION}.orig.tar.xz
         apt-get -qq build-dep ./oxkeeper-{VERSION}"
     ));
     builder.must(&format!("{SETTINGS} unshare --net dpkg-buildpackage -us -uc"));
     builder.must(&format!("{SETTINGS} {RPMBUILD}"));
-    let home = builder.path.join("root");
+    assert_built_packages_work(&builder.path.join("root"));
+}
+
+fn assert_built_packages_work(home: &Path) {
     assert_rpms_install(&entries(&entries(&home.join("rpmbuild/RPMS"), "")[0], ".rpm"));
 
     let mut user = Root::make();
-    user.bring(&entries(&home, ".deb"));
+    user.bring(&entries(home, ".deb"));
     user.must("apt-get -qq update");
     examples::printed("apt-get install").iter().for_each(|block| _ = user.must(block));
     user.must(&examples::printed("cp -r /usr/")[0]);
@@ -63,7 +70,7 @@ fn packages_are_built_without_a_network_and_run_the_examples() {
     examples::build_and_contend(|script| user.shell(script), examples::SERVER, stop);
 
     // The source package and all binary ones.
-    assert_lintian_is_content(&entries(&home, ".changes"));
+    assert_lintian_is_content(&entries(home, ".changes"));
 }
 
 /// Cargo takes what has been committed.

@@ -22,6 +22,7 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
     if request.build.is_debug && request.build.processor.is_native() {
         install_for_races(root, &request.layout.libraries().path("races"))?;
     }
+    println!("installed below {}", request.layout.stage("").0.display());
     Ok(())
 }
 

@@ -66,6 +66,19 @@ struct Dist {
 /// # Errors
 /// If a build fails.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+    // Each of several targets gets a run of its own.
+    let mut targets = (0..arguments.len()).filter(|index| arguments[*index] == "--target");
+    if let (Some(first), Some(_)) = (targets.next(), targets.next()) {
+        let (option, others) = (&arguments[first..first + 2], &arguments[first + 2..]);
+        let others = [&arguments[..first], others].concat();
+        // Of several --target, a run takes the last.
+        run_for_one_target(root, &[&others, option].concat())?;
+        return run(root, &others);
+    }
+    run_for_one_target(root, arguments)
+}
+
+fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut dist = Dist {
         root: root.to_owned(),
         out: target().join("dist"),
@@ -77,9 +90,6 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         epoch_seconds: std::env::var("SOURCE_DATE_EPOCH")
             .unwrap_or_else(|_| RELEASED_EPOCH_SECONDS.to_string()),
     };
-    if arguments.iter().filter(|argument| *argument == "--target").count() > 1 {
-        return Err("give one --target in each run; the index of the image collects them".into());
-    }
     let (mut wanted, mut rest) = (Vec::new(), arguments.iter());
     while let Some(argument) = rest.next() {
         match argument.as_str() {

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -13,9 +12,9 @@ use crate::install::BUILT_EXAMPLES;
 use crate::process::{cargo, output, text};
 use crate::stage::{Stage, failed, files_below, names_in, read};
 
-/// How the names of crates for Windows and WebAssembly begin. They are a large part of all bytes,
-/// and contain compiled code, which distributions do not accept in sources.
-const FOREIGN_CRATES: &[&str] = &["wasi", "windows", "wit-bindgen"];
+/// How the directories of crates begin that `Cargo.lock` names, but that no build for Unix
+/// compiles. They are a large part of all bytes, and contain compiled code.
+const UNUSED_CRATES: &[&str] = &["ring-", "wasi", "windows", "wit-bindgen"];
 
 const USE_VENDORED: &str = "
 [source.crates-io]
@@ -48,8 +47,14 @@ pub fn tarball(dist: &mut Dist) -> Result<(), String> {
     download.args(["vendor", "--locked", "--versioned-dirs", "--respect-source-config"]);
     output(download.arg(&vendor.0))?;
     for name in names_in(&vendor.0)? {
-        if FOREIGN_CRATES.iter().any(|start| name.starts_with(start)) {
-            keep_manifest_only(&vendor.path(&name))?;
+        let directory = vendor.below(&name);
+        if UNUSED_CRATES.iter().any(|start| name.starts_with(start)) {
+            // Cargo needs the manifest of every crate, but the code only of those that it compiles.
+            remove_files(&directory, |file| file != "Cargo.toml")?;
+            directory.text("src/lib.rs", "")?;
+        } else {
+            // Distributions accept no compiled code in sources. AWS-LC has some for Windows.
+            remove_files(&directory, |file| file.ends_with(".obj"))?;
         }
     }
     let settings = ".cargo/config.toml";
@@ -78,16 +83,14 @@ fn files(dist: &Dist) -> Result<Vec<String>, String> {
     Ok(files)
 }
 
-/// Empties a vendored crate. Cargo needs the manifest of every crate in `Cargo.lock`, but the code
-/// only of those that it compiles.
-fn keep_manifest_only(directory: &Path) -> Result<(), String> {
-    let checksums = ".cargo-checksum.json";
-    let manifest = read(&directory.join("Cargo.toml"))?;
-    let mut sums: Value = serde_json::from_str(&read(&directory.join(checksums))?)
-        .map_err(|error| format!("{}: {error}", directory.join(checksums).display()))?;
-    sums["files"] = serde_json::json!({});
-    let emptied = Stage::empty(directory.to_owned())?;
-    emptied.text("Cargo.toml", &manifest)?;
-    emptied.text("src/lib.rs", "")?;
-    emptied.text(checksums, &sums.to_string())
+/// Removes files of a vendored crate, also from the list of those that cargo verifies.
+fn remove_files(directory: &Stage, is_unwanted: impl Fn(&str) -> bool) -> Result<(), String> {
+    let list = ".cargo-checksum.json";
+    let mut sums: Value = serde_json::from_str(&read(&directory.path(list))?)
+        .map_err(|error| format!("{}: {error}", directory.path(list).display()))?;
+    for file in files_below(&directory.0, &[list])?.iter().filter(|file| is_unwanted(file)) {
+        fs::remove_file(directory.path(file)).map_err(failed(&directory.path(file)))?;
+        sums["files"].as_object_mut().map(|files| files.remove(file));
+    }
+    directory.text(list, &sums.to_string())
 }

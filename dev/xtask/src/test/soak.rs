@@ -152,7 +152,8 @@ fn under_qemu(root: &Path) -> [Step; 3] {
             .args(&[format!("target.{triple}.runner = ['sh', '-c', '{script}']")])
             .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Processor::ARM64.tool("gcc"))
             .needs(&[&ARM64]),
-        emulated("arm64 conversations", "scripts"),
+        // Not those with reloads, in which the server starts a program.
+        emulated("arm64 conversations", "scripts").args(&["--exact", "oxkeeper_is_like_java_39"]),
         emulated("arm64 ensembles", "mixed")
             .args(&["--exact", "mixtures_lose_no_write"])
             .env("OXKEEPER_CASES", "oxkeeper oxkeeper led by oxkeeper")
