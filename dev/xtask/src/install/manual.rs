@@ -39,6 +39,7 @@ fn pages(root: &Path) -> Result<Vec<String>, String> {
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+    use std::fs;
 
     /// Returns the anchors of a page's headings, as code hosts name them.
     fn anchors(text: &str) -> Vec<String> {
