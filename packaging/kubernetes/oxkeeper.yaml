@@ -6,17 +6,18 @@ kind: NetworkPolicy
 metadata:
   name: oxkeeper
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
 spec:
   podSelector:
     matchLabels:
-      app.kubernetes.io/name: oxkeeper
       app.kubernetes.io/instance: oxkeeper
+      app.kubernetes.io/name: oxkeeper
   policyTypes: [Ingress]
   ingress:
     - ports:
         - port: client
+    - ports:
         - port: metrics
     - ports:
         - port: quorum
@@ -24,8 +25,8 @@ spec:
       from:
         - podSelector:
             matchLabels:
-              app.kubernetes.io/name: oxkeeper
               app.kubernetes.io/instance: oxkeeper
+              app.kubernetes.io/name: oxkeeper
 
 ---
 # Source: oxkeeper/templates/policies.yaml
@@ -35,8 +36,8 @@ kind: PodDisruptionBudget
 metadata:
   name: oxkeeper
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
 spec:
   maxUnavailable: 1
   selector:
@@ -51,8 +52,8 @@ kind: Service
 metadata:
   name: oxkeeper-members
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -63,7 +64,7 @@ spec:
     - { name: client, port: 2181 }
     - { name: quorum, port: 2888 }
     - { name: election, port: 3888 }
-    - { name: metrics, port: 7000 }
+    - { name: metrics, port: 7000, targetPort: metrics }
 ---
 # Source: oxkeeper/templates/services.yaml
 # For clients: leads to the members that serve.
@@ -72,8 +73,8 @@ kind: Service
 metadata:
   name: oxkeeper
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
 spec:
   selector:
     app.kubernetes.io/name: oxkeeper
@@ -88,8 +89,8 @@ kind: StatefulSet
 metadata:
   name: oxkeeper
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
 spec:
   serviceName: oxkeeper-members
   replicas: 3
@@ -102,30 +103,47 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: oxkeeper
         app.kubernetes.io/instance: oxkeeper
+        app.kubernetes.io/name: oxkeeper
     spec:
-      # Variables of services named `zoo` would look like settings.
-      enableServiceLinks: false
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: oxkeeper
+                  app.kubernetes.io/name: oxkeeper
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       automountServiceAccountToken: false
+      enableServiceLinks: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: oxkeeper
-              app.kubernetes.io/instance: oxkeeper
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/instance: oxkeeper
+            app.kubernetes.io/name: oxkeeper
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/instance: oxkeeper
+            app.kubernetes.io/name: oxkeeper
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.1.0"
+          image: "oxkeeper:0.2.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: ZOO_SERVERS
@@ -133,12 +151,10 @@ spec:
                 server.1=oxkeeper-0.oxkeeper-members:2888:3888;2181
                 server.2=oxkeeper-1.oxkeeper-members:2888:3888;2181
                 server.3=oxkeeper-2.oxkeeper-members:2888:3888;2181
-            # Snapshots and log share the volume.
-            - name: ZOO_DATA_LOG_DIR
-              value: /data
             - name: ZOO_AUTOPURGE_PURGEINTERVAL
               value: "1"
-            # Others can join an ensemble of one, but not a standalone server.
+            - name: ZOO_DATA_LOG_DIR
+              value: "/data"
             - name: ZOO_STANDALONE_ENABLED
               value: "false"
             - name: ZOO_CFG_EXTRA
@@ -146,6 +162,7 @@ spec:
                 electionPortBindRetry=0
                 metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
                 metricsProvider.httpPort=7000
+                oxkeeper.autoReconfig=true
           ports:
             - { name: client, containerPort: 2181 }
             - { name: quorum, containerPort: 2888 }

@@ -6,8 +6,9 @@ kind: ServiceMonitor
 metadata:
   name: oxkeeper
   labels:
-    app.kubernetes.io/name: oxkeeper
     app.kubernetes.io/instance: oxkeeper
+    app.kubernetes.io/name: oxkeeper
+    release: kube-prometheus-stack
 spec:
   selector:
     matchLabels:
@@ -16,6 +17,7 @@ spec:
   endpoints:
     - port: metrics
       relabelings:
-        # The alerts and the dashboard look for this job.
+        # The alerts and the dashboard look for these labels.
         - { targetLabel: job, replacement: zookeeper }
+        - { targetLabel: ensemble, replacement: default/oxkeeper }
 

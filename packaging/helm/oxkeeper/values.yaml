@@ -1,5 +1,14 @@
-# Servers of the ensemble: 1, 3 or 5. Change it by one at a time, and wait until all are ready.
+# docs/containers.md explains these values. values.schema.json refuses all others.
+
+# The number of servers: 3 survive the loss of one, and 5 the loss of two. Among 3, 4 and 5 it can be
+# changed in one step while clients write. Change other numbers by one at a time.
 members: 3
+
+# The name of the StatefulSet and of the Service for clients. The release's name if empty.
+fullnameOverride: ""
+
+# With a domain such as cluster.local, the members have fully qualified names.
+clusterDomain: ""
 
 image:
   repository: oxkeeper
@@ -7,13 +16,57 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
 
-# Each member's volume, which cannot be changed later by this value. The cluster's default class if `className` is empty.
+# Each member's volumes. Kubernetes does not let an installed release change their number, size or class.
 storage:
   size: 8Gi
+  # The cluster's default class if empty.
   className: ""
+  # The directory on the volume that holds the data: `data` on a volume of Bitnami's chart.
+  subPath: ""
+  # A second volume for the transaction log, so that snapshots do not delay writes.
+  log:
+    enabled: false
+    size: 8Gi
+    # That of the first volume if empty.
+    className: ""
 
-# Options of zoo.cfg, such as `maxClientCnxns: 200`. Their values must not contain blanks.
+# Options of zoo.cfg, such as `maxClientCnxns: 200` or `audit.enable: true`. They replace those of the chart.
 options: {}
+
+# Each Secret has tls.crt, tls.key and ca.crt, as cert-manager writes them. Renewals need no restart.
+tls:
+  # A port for clients with TLS, 3181.
+  client:
+    enabled: false
+    existingSecret: ""
+    # Whether clients show a certificate: need, want or none. With none, ca.crt may be missing.
+    auth: need
+    # Closes the port without TLS.
+    only: false
+  # TLS between the members.
+  quorum:
+    enabled: false
+    existingSecret: ""
+
+# Logins with SASL (DIGEST-MD5). Lists of users and of passwords have commas, and the same order.
+auth:
+  client:
+    enabled: false
+    # It has the key server-password, and client-password if there is a clientUser.
+    existingSecret: ""
+    serverUsers: ""
+    # The login of zkCli.sh in the pods.
+    clientUser: ""
+    # With false, clients without a login are served too, as far as ACLs allow.
+    required: true
+  quorum:
+    enabled: false
+    # It has the keys quorum-server-password and quorum-learner-password.
+    existingSecret: ""
+    # Who may log in to a member. The learnerUser if empty.
+    serverUsers: ""
+    # How a member logs in to the others.
+    learnerUser: member
 
 # The whole tree is in memory: a limit that is too low ends the server.
 resources:
@@ -21,8 +74,48 @@ resources:
     cpu: 100m
     memory: 256Mi
 
+# Whether the members are spread evenly: preferred, required or none.
+spread:
+  nodes: preferred
+  zones: preferred
+
+# With true, the cluster chooses user and groups, as OpenShift demands. With false they are 1000.
+# auto is true on OpenShift.
+arbitraryUser: auto
+
+# The Service for clients.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Only members reach the ports between members. The lists say who else reaches the ports for clients and
+# for metrics, in the form of a NetworkPolicy's `from`. An empty list admits everybody.
+networkPolicy:
+  enabled: true
+  clients: []
+  metrics: []
+
 # ServiceMonitor and alerts for the Prometheus operator, and the dashboard as a ConfigMap for Grafana's sidecar.
 monitoring: false
+prometheus:
+  # Labels of the ServiceMonitor and the alerts. kube-prometheus-stack takes those whose label `release`
+  # is the name of its own release. Unless it is set here or in commonLabels, it is kube-prometheus-stack.
+  labels: {}
+  # Prometheus' own interval if empty.
+  interval: ""
+
+# Labels and annotations of all objects and of the pods, and of the pods alone.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
+
+# Additions to the server's container, in Kubernetes' own form. A variable replaces the chart's of that name.
+extraEnvVars: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # Further fields of the pods, such as `nodeSelector`, `tolerations`, `affinity` and `imagePullSecrets`.
+# `containers` and `volumes` are added to those of the chart, and the others replace the chart's.
 pod: {}

@@ -1,25 +1,71 @@
-{{- define "oxkeeper.labels" -}}
+{{- /*
+Names, labels and annotations.
+
+`helm upgrade --reuse-values` renders this chart with the defaults of the installed one. So a template
+reads a value that an earlier chart lacked as `(.Values.group).name`, and works if it is missing.
+*/ -}}
+
+{{- define "oxkeeper.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{- /* The value of the label `ensemble` in Prometheus. */ -}}
+{{- define "oxkeeper.ensemble" -}}
+{{ .Release.Namespace }}/{{ include "oxkeeper.name" . }}
+{{- end }}
+
+{{- /* Kubernetes does not let an upgrade change the selector of a StatefulSet. */ -}}
+{{- define "oxkeeper.selector" -}}
 app.kubernetes.io/name: oxkeeper
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- end }}
 
-{{- /* A line for each member; each finds its own by the name of its pod. */ -}}
-{{- define "oxkeeper.servers" -}}
-{{- $name := .Release.Name -}}
-{{- range $index := until (int .Values.members) }}
-server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $name }}-members:2888:3888;2181
+{{- /* A string, number or boolean as text. Takes its name for messages, and the value. */ -}}
+{{- define "oxkeeper.text" -}}
+{{- $value := last . -}}
+{{- if kindIs "float64" $value -}}
+  {{- /* Helm reads the numbers of a values file as floats, and would print 5000000 as 5e+06. */ -}}
+  {{- if or (ge $value 9007199254740992.0) (le $value -9007199254740992.0) -}}
+    {{- fail (printf "%s: Helm rounds a number of this size; put it in quotes" (first .)) -}}
+  {{- end -}}
+  {{- toJson $value -}}
+{{- else -}}
+  {{- toString $value -}}
+{{- end -}}
+{{- end }}
+
+{{- /* Merges a list of maps into one of strings. The last of equal keys counts. */ -}}
+{{- define "oxkeeper.strings" -}}
+{{- $strings := dict -}}
+{{- range . -}}
+  {{- range $key, $value := . -}}
+    {{- if not (kindIs "invalid" $value) -}}
+      {{- $_ := set $strings $key (include "oxkeeper.text" (list $key $value)) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $strings -}}
+{{- end }}
+
+{{- /* The fields `labels` and `annotations`. Takes `root`, and the object's own `labels` and `annotations`. */ -}}
+{{- define "oxkeeper.metadata" -}}
+{{- $labels := include "oxkeeper.strings" (list .root.Values.commonLabels .labels) | fromYaml -}}
+{{- range $key, $value := include "oxkeeper.selector" .root | fromYaml -}}
+  {{- if and (hasKey $labels $key) (ne (get $labels $key) $value) -}}
+    {{- fail (printf "the label %s selects the members and cannot be changed; remove it from the values" $key) -}}
+  {{- end -}}
+  {{- $_ := set $labels $key $value -}}
+{{- end -}}
+labels:
+  {{- toYaml $labels | nindent 2 }}
+{{- with include "oxkeeper.strings" (list .root.Values.commonAnnotations .annotations) | fromYaml }}
+annotations:
+  {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{- /* A pod starts before its own name has an address: it tries to bind until it has one. */ -}}
-{{- define "oxkeeper.options" }}
-electionPortBindRetry=0
-metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
-metricsProvider.httpPort=7000
-{{- range $option, $value := .Values.options }}
-{{- /* As JSON, a large number keeps its digits. */ -}}
-{{- $text := $value | toRawJson | trimAll "\"" }}
-{{- if regexMatch "\\s" $text }}{{ fail (printf "options.%s: a value with blanks cannot be set here" $option) }}{{ end }}
-{{ $option }}={{ $text }}
-{{- end }}
+{{- /* The same for an object that the Prometheus operator is to find. */ -}}
+{{- define "oxkeeper.prometheusMetadata" -}}
+{{- $all := list (dict "release" "kube-prometheus-stack") .Values.commonLabels (.Values.prometheus).labels -}}
+{{- include "oxkeeper.metadata" (dict "root" . "labels" (include "oxkeeper.strings" $all | fromYaml)) -}}
 {{- end }}

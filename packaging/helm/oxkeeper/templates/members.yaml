@@ -1,79 +1,78 @@
+{{- $name := include "oxkeeper.name" . }}
+{{- $options := include "oxkeeper.options" . | fromJson }}
+{{- $secrets := include "oxkeeper.secrets" . | fromJson }}
+{{- $claims := list (dict "name" "data" "size" .Values.storage.size "className" .Values.storage.className) }}
+{{- $log := .Values.storage.log | default dict }}
+{{- if $log.enabled }}
+{{- $className := $log.className | default .Values.storage.className }}
+{{- $claims = append $claims (dict "name" "data-log" "size" ($log.size | default "8Gi") "className" $className) }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+  name: {{ toYaml $name }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
-  serviceName: {{ .Release.Name }}-members
+  serviceName: {{ $name }}-members
   replicas: {{ int .Values.members }}
   # No member is ready before a majority runs, so none may wait for the one before it.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
-      {{- include "oxkeeper.labels" . | nindent 6 }}
+      {{- include "oxkeeper.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "oxkeeper.labels" . | nindent 8 }}
+      {{- include "oxkeeper.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
-      # Variables of services named `zoo` would look like settings.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              {{- include "oxkeeper.labels" . | nindent 14 }}
-      {{- with .Values.pod }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
+      {{- include "oxkeeper.pod" . | nindent 6 }}
       containers:
         - name: oxkeeper
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: "{{ .Values.image.repository }}:{{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           env:
+            {{- /* These come first, so that an option can have $(NAME) in its value. */}}
+            {{- range .Values.extraEnvVars }}
+            {{- $variable := omit . "value" }}
+            {{- if not (kindIs "invalid" .value) }}
+            {{- $_ := set $variable "value" (include "oxkeeper.text" (list .name .value)) }}
+            {{- end }}
+            {{- toYaml (list $variable) | nindent 12 }}
+            {{- end }}
             - name: ZOO_SERVERS
               value: >-
                 {{- include "oxkeeper.servers" . | trim | nindent 16 }}
-            # Snapshots and log share the volume.
-            - name: ZOO_DATA_LOG_DIR
-              value: /data
-            - name: ZOO_AUTOPURGE_PURGEINTERVAL
-              value: "1"
-            # Others can join an ensemble of one, but not a standalone server.
-            - name: ZOO_STANDALONE_ENABLED
-              value: "false"
+            {{- range $variable, $value := include "oxkeeper.variables" . | fromJson }}
+            - name: {{ $variable }}
+              value: {{ quote $value }}
+            {{- end }}
             - name: ZOO_CFG_EXTRA
               value: >-
-                {{- include "oxkeeper.options" . | trim | nindent 16 }}
+                {{- include "oxkeeper.optionLines" . | trim | nindent 16 }}
           ports:
-            - { name: client, containerPort: 2181 }
+            {{- range $port, $number := include "oxkeeper.clientPorts" . | fromJson }}
+            - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
             - { name: quorum, containerPort: 2888 }
             - { name: election, containerPort: 3888 }
-            - { name: admin, containerPort: 8080 }
-            - { name: metrics, containerPort: 7000 }
+            - { name: admin, containerPort: {{ get $options "admin.serverPort" | default 8080 }} }
+            - { name: metrics, containerPort: {{ get $options "metricsProvider.httpPort" }} }
+          {{- $probe := include "oxkeeper.probe" . }}
           # Ten minutes to read a large tree.
           startupProbe:
-            httpGet: { path: /livez, port: admin }
+            httpGet: { path: /livez, {{ $probe }} }
             periodSeconds: 2
             failureThreshold: 300
           livenessProbe:
-            httpGet: { path: /livez, port: admin }
+            httpGet: { path: /livez, {{ $probe }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: admin }
+            httpGet: { path: /readyz, {{ $probe }} }
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
@@ -83,19 +82,44 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: /data }
+            - { name: data, mountPath: /data{{ with .Values.storage.subPath }}, subPath: {{ quote . }}{{ end }} }
+            {{- if $log.enabled }}
+            - { name: data-log, mountPath: /datalog }
+            {{- end }}
             - { name: conf, mountPath: /conf }
+            {{- /* The kubelet renews the files of a Secret only if it is mounted as a whole. */}}
+            {{- range $volume, $_ := $secrets }}
+            - { name: {{ $volume }}, mountPath: /secrets/{{ $volume }}, readOnly: true }
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with (.Values.pod).containers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         # zoo.cfg is written anew for each pod, so that a changed variable counts.
         - { name: conf, emptyDir: {} }
+        {{- range $volume, $secret := $secrets }}
+        - { name: {{ $volume }}, secret: { secretName: {{ quote $secret }} } }
+        {{- end }}
+        {{- $taken := concat (list "conf" "data") (keys $secrets) (ternary (list "data-log") list (not (not $log.enabled))) }}
+        {{- range concat (.Values.extraVolumes | default list) ((.Values.pod).volumes | default list) }}
+        {{- if has .name $taken }}{{ fail (printf "there is a volume %s already; give yours another name" .name) }}{{ end }}
+        {{- $taken = append $taken .name }}
+        {{- toYaml (list .) | nindent 8 }}
+        {{- end }}
+  {{- /* Kubernetes does not let an upgrade change these, so they get no labels or annotations. */}}
   volumeClaimTemplates:
+    {{- range $claims }}
     - metadata:
-        name: data
+        name: {{ .name }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        {{- with .className }}
+        storageClassName: {{ toYaml . }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ include "oxkeeper.text" (list "storage.size" .size) }}
+    {{- end }}

@@ -2,35 +2,43 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+  name: {{ include "oxkeeper.name" . | toYaml }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      {{- include "oxkeeper.labels" . | nindent 6 }}
+      {{- include "oxkeeper.selector" . | nindent 6 }}
+{{- if ne (toString (.Values.networkPolicy).enabled) "false" }}
+{{- $members := dict "podSelector" (dict "matchLabels" (include "oxkeeper.selector" . | fromYaml)) }}
 ---
 # Whoever reaches the ports 2888 and 3888 can join as a server. Probes and `kubectl port-forward` reach 8080 all the same.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+  name: {{ include "oxkeeper.name" . | toYaml }}
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
-  podSelector:
-    matchLabels:
-      {{- include "oxkeeper.labels" . | nindent 6 }}
+  {{- toYaml $members | nindent 2 }}
   policyTypes: [Ingress]
   ingress:
     - ports:
-        - port: client
+        {{- range $port, $_ := include "oxkeeper.clientPorts" . | fromJson }}
+        - port: {{ $port }}
+        {{- end }}
+      {{- with (.Values.networkPolicy).clients }}
+      from:
+        {{- toYaml (append . $members) | nindent 8 }}
+      {{- end }}
+    - ports:
         - port: metrics
+      {{- with (.Values.networkPolicy).metrics }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     - ports:
         - port: quorum
         - port: election
       from:
-        - podSelector:
-            matchLabels:
-              {{- include "oxkeeper.labels" . | nindent 14 }}
+        {{- toYaml (list $members) | nindent 8 }}
+{{- end }}

@@ -1,30 +1,38 @@
+{{- $ports := include "oxkeeper.clientPorts" . | fromJson -}}
 # Names of the members. They look for each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-members
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+  name: {{ include "oxkeeper.name" . }}-members
+  {{- include "oxkeeper.metadata" (dict "root" .) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+    {{- include "oxkeeper.selector" . | nindent 4 }}
   ports:
-    - { name: client, port: 2181 }
+    {{- range $port, $number := $ports }}
+    - { name: {{ $port }}, port: {{ $number }} }
+    {{- end }}
     - { name: quorum, port: 2888 }
     - { name: election, port: 3888 }
-    - { name: metrics, port: 7000 }
+    - { name: metrics, port: 7000, targetPort: metrics }
 ---
 # For clients: leads to the members that serve.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+  name: {{ include "oxkeeper.name" . | toYaml }}
+  {{- include "oxkeeper.metadata" (dict "root" . "annotations" (.Values.service).annotations) | nindent 2 }}
 spec:
+  {{- /* Without the field, an upgrade keeps a type that was set with kubectl. */}}
+  {{- $type := (.Values.service).type | default "ClusterIP" }}
+  {{- if ne $type "ClusterIP" }}
+  type: {{ $type }}
+  {{- end }}
   selector:
-    {{- include "oxkeeper.labels" . | nindent 4 }}
+    {{- include "oxkeeper.selector" . | nindent 4 }}
   ports:
-    - { name: client, port: 2181, targetPort: client }
+    {{- range $port, $number := $ports }}
+    - { name: {{ $port }}, port: {{ $number }}, targetPort: {{ $port }} }
+    {{- end }}
