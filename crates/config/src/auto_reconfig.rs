@@ -1,0 +1,116 @@
+//! The files of a member with `oxkeeper.autoReconfig`. zoo.cfg lists the members that are wanted,
+//! and the copy beside the history ([`ConfigCopy`]) has those that vote. The server makes the
+//! reconfigurations.
+//!
+//! A server without the option leaves the copy as it is, for instance after a chart was rolled
+//! back. The copy is then out of date, and a leader that does not reconfigure would refuse the
+//! member for its version. So a member notes its accepted epoch when it stops. If the next start
+//! finds another one, a different server has used the directory, and the copy no longer counts.
+
+use crate::dynamic::read_copy;
+use oxkeeper_zab::{Config, ConfigCopy, Sid};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+/// Has the content of [`ACCEPTED_EPOCH`], from a stop until the next start.
+const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
+
+/// Removes the note of the last stop from the directory of the snapshots, and the copy if it is
+/// out of date. To be called before the member takes part in an election.
+///
+/// # Errors
+/// Those of the file system.
+pub fn note_start(snap_dir: &Path) -> io::Result<()> {
+    let remove = |name: &str| match fs::remove_file(snap_dir.join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| File::open(snap_dir)?.sync_all()),
+    };
+    if was_used_by_another(snap_dir) {
+        remove(ConfigCopy::NAME)?;
+    }
+    remove(EPOCH_AT_STOP)
+}
+
+/// Notes the accepted epoch, which must not change any more.
+///
+/// # Errors
+/// Those of the file system.
+pub fn note_stop(snap_dir: &Path) -> io::Result<()> {
+    fs::write(snap_dir.join(EPOCH_AT_STOP), fs::read(snap_dir.join(ACCEPTED_EPOCH))?)
+}
+
+fn was_used_by_another(snap_dir: &Path) -> bool {
+    let [noted, accepted] =
+        [EPOCH_AT_STOP, ACCEPTED_EPOCH].map(|name| fs::read(snap_dir.join(name)).ok());
+    // A power cut or a full disk may have left the note empty.
+    noted.is_some_and(|noted| !noted.is_empty() && Some(noted) != accepted)
+}
+
+/// Returns the copy, prepared to count in place of the `listed` members, or `None` if those count.
+pub(crate) fn copy(me: Sid, listed: &Config, snap_dir: &Path) -> io::Result<Option<ConfigCopy>> {
+    // A member that is listed alone could never get a quorum for the removal of the others.
+    let has_others = listed.voters().any(|sid| sid != me);
+    if !has_others || !listed.members.contains_key(&me) || was_used_by_another(snap_dir) {
+        return Ok(None);
+    }
+    let mut copy = read_copy(&snap_dir.join(ConfigCopy::NAME))?;
+    copy.iter_mut().for_each(|copy| copy.outrank(listed));
+    Ok(copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tempfile::TempDir;
+
+    fn members(host: &str, count: usize, version: u64) -> Config {
+        let lines: String =
+            (1..=count).map(|sid| format!("server.{sid}={host}{sid}:1:2\n")).collect();
+        Config { version, ..Config::parse(&lines).unwrap() }
+    }
+
+    /// Returns the directory of a member that began with three members and last had five.
+    fn grown() -> TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        let mut copy = ConfigCopy::new(members("zk", 3, 0));
+        copy.activate(&members("zk", 5, 7));
+        fs::write(directory.path().join(ConfigCopy::NAME), copy.to_text()).unwrap();
+        fs::write(directory.path().join(ACCEPTED_EPOCH), "4").unwrap();
+        directory
+    }
+
+    fn voters_at_start(listed: Config, snap_dir: &Path) -> usize {
+        let copy = copy(Sid(1), &listed, snap_dir).unwrap();
+        ConfigCopy::begin(Sid(1), listed, None, copy).in_force.voters().count()
+    }
+
+    #[test]
+    fn the_copy_counts_beside_any_list_of_this_ensemble() {
+        let directory = grown();
+        for (host, listed, voters) in
+            [("zk", 2, 5), ("zk", 3, 5), ("zk", 4, 5), ("zk", 7, 5), ("zk", 1, 1), ("other", 3, 3)]
+        {
+            let found = voters_at_start(members(host, listed, 0), directory.path());
+            assert_eq!(found, voters, "{listed} of {host}");
+        }
+    }
+
+    #[test]
+    fn the_copy_ends_when_another_server_has_used_the_directory() {
+        let directory = grown();
+        let voters = || voters_at_start(members("zk", 4, 0), directory.path());
+        let accept = |epoch| fs::write(directory.path().join(ACCEPTED_EPOCH), epoch).unwrap();
+        note_stop(directory.path()).unwrap();
+        assert_eq!(voters(), 5, "after a stop");
+        note_start(directory.path()).unwrap();
+        accept("5");
+        assert_eq!(voters(), 5, "after an election and a crash");
+        note_stop(directory.path()).unwrap();
+        accept("6");
+        assert_eq!(voters(), 4, "after another server's election");
+        note_start(directory.path()).unwrap();
+        assert_eq!(voters(), 4, "after a crash that follows");
+    }
+}

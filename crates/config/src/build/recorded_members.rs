@@ -1,0 +1,32 @@
+//! The members with which a server starts under `oxkeeper.autoReconfig`.
+
+use std::path::Path;
+
+use oxkeeper_zab::{Config, ConfigCopy, KnownConfigs, Sid};
+
+use super::Loader;
+use crate::{auto_reconfig, rows};
+
+impl Loader {
+    /// Returns the members that this server has recorded, or the `listed` ones if no record counts.
+    pub(super) fn recorded_members(&mut self, listed: Config, me: Sid, data_dir: &Path) -> Config {
+        if listed.is_hierarchical() || self.dynamic_file.is_some() {
+            let origin = self.origin(rows::AUTO_RECONFIG);
+            self.problems.push(format!(
+                "{origin}: oxkeeper.autoReconfig needs server.N lines in zoo.cfg itself, without \
+                 groups, weights or dynamicConfigFile: remove those or this option"
+            ));
+        }
+        let snap_dir = data_dir.join("version-2");
+        let copy = auto_reconfig::copy(me, &listed, &snap_dir).unwrap_or_else(|reason| {
+            let path = snap_dir.join(ConfigCopy::NAME);
+            self.warn(format!("{}: {reason}; the server.N lines count", path.display()));
+            None
+        });
+        let known = ConfigCopy::begin(me, listed, None, copy);
+        let in_force = known.in_force.clone();
+        // With `is_from_copy`, the server would bring zoo.cfg up to date.
+        self.known = Some(KnownConfigs { is_from_copy: false, ..known });
+        in_force
+    }
+}
