@@ -4,11 +4,24 @@
 //!
 //! All members share that loopback, so each listens on an address of its own where a container
 //! would use all of its addresses.
+//!
+//! The modules test the chart, and need helm.
+
+#[path = "containers/chart.rs"]
+mod chart;
+#[path = "containers/cluster.rs"]
+mod cluster;
+#[path = "containers/helm.rs"]
+mod helm;
+#[path = "containers/scaling.rs"]
+mod scaling;
+#[path = "containers/secrets.rs"]
+mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::fs::{chown, symlink};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -305,8 +318,7 @@ fn pods_find_their_numbers_and_each_other() {
 }
 
 /// What a StatefulSet does when `members` grows: the new pod has to be ready before the others get
-/// the longer list, last one first. Those that still have the shorter one may be without a leader
-/// meanwhile.
+/// the longer list, last one first. Two members have no leader while one of them is away.
 #[test]
 fn an_ensemble_grows_by_one_pod_at_a_time() {
     let mut members = Members::new(&manifest("kubernetes/oxkeeper.yaml"));
@@ -526,51 +538,8 @@ fn manifests_name_this_version() {
             "{name}: {images:?}"
         );
     }
-    assert!(
-        manifest("helm/oxkeeper/Chart.yaml")
-            .contains(&format!("appVersion: \"{}\"", env!("CARGO_PKG_VERSION")))
-    );
-}
-
-/// The manifests for `kubectl` are what the chart makes of its own defaults.
-#[test]
-#[ignore = "needs helm"]
-fn helm_makes_the_manifests_from_the_chart() {
-    let chart = workspace().join("packaging/helm/oxkeeper");
-    let installed = target_directory().join("clients/helm/bin/helm");
-    let helm = if installed.exists() { installed } else { "helm".into() };
-    let render = |chart: &Path, more: &[&str]| {
-        Command::new(&helm)
-            .args(["template", "oxkeeper"])
-            .arg(chart)
-            .args(more)
-            .output()
-            .expect("helm is installed")
-    };
-    let plain = render(&chart, &[]);
-    let text = |output: &Output| {
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
-    assert_eq!(
-        text(&plain),
-        manifest("kubernetes/oxkeeper.yaml"),
-        "run the command in packaging/README.md"
-    );
-    let monitored = ["--set", "monitoring=true", "--show-only", "templates/servicemonitor.yaml"];
-    assert_eq!(text(&render(&chart, &monitored)), manifest("kubernetes/servicemonitor.yaml"));
-    let five = text(&render(&chart, &["--set", "members=5,options.snapCount=5000000"]));
-    let variables = variables(&five);
-    assert!(
-        variables["ZOO_SERVERS"].ends_with("server.5=oxkeeper-4.oxkeeper-members:2888:3888;2181"),
-        "{variables:?}"
-    );
-    assert!(variables["ZOO_CFG_EXTRA"].ends_with(" snapCount=5000000"), "{variables:?}");
-    let refused = render(&chart, &["--set", "options.a=b c"]);
-    assert!(
-        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("options.a"),
-        "{refused:?}"
-    );
+    let versions = format!("\nversion: {0}\nappVersion: \"{0}\"\n", env!("CARGO_PKG_VERSION"));
+    assert!(manifest("helm/oxkeeper/Chart.yaml").contains(&versions));
 }
 
 /// The API server of Kubernetes with its database, until this is dropped.
@@ -667,17 +636,17 @@ impl Drop for ApiServer {
 #[ignore = "waits for cargo xtask soak: installs 600 MB"]
 fn kubernetes_accepts_the_manifests() {
     let server = ApiServer::start();
-    let manifest = workspace().join("packaging/kubernetes/oxkeeper.yaml");
-    let applied =
-        server.kubectl(&["apply", "--validate=strict", "-f", &manifest.display().to_string()]);
-    assert!(applied.status.success(), "{}", String::from_utf8_lossy(&applied.stderr));
-    let kinds = String::from_utf8_lossy(&applied.stdout)
-        .lines()
-        .filter(|line| line.ends_with(" created"))
-        .count();
-    assert_eq!(
-        kinds,
-        self::manifest("kubernetes/oxkeeper.yaml").matches("\nkind: ").count(),
-        "{applied:?}"
-    );
+    let apply = |file: PathBuf, outcomes: &[&str]| {
+        let applied =
+            server.kubectl(&["apply", "--validate=strict", "-f", &file.display().to_string()]);
+        assert!(applied.status.success(), "{}", String::from_utf8_lossy(&applied.stderr));
+        let objects = String::from_utf8_lossy(&applied.stdout)
+            .lines()
+            .filter(|line| outcomes.iter().any(|outcome| line.ends_with(outcome)))
+            .count();
+        let kinds = fs::read_to_string(file).expect("a manifest").matches("\nkind: ").count();
+        assert_eq!(objects, kinds, "{applied:?}");
+    };
+    apply(helm::first_chart().join("manifests.yaml"), &[" created"]);
+    apply(workspace().join("packaging/kubernetes/oxkeeper.yaml"), &[" configured", " unchanged"]);
 }

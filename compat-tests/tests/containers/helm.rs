@@ -1,0 +1,116 @@
+//! Renders the chart with helm, and reads manifests as JSON.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, target_directory, workspace};
+use serde_json::Value;
+
+/// The name of each release, as in `packaging/kubernetes`.
+pub const RELEASE: &str = "oxkeeper";
+
+pub fn chart() -> PathBuf {
+    workspace().join("packaging/helm/oxkeeper")
+}
+
+/// The directory with the defaults of the chart 0.1.0, and the manifests that it made of them.
+pub fn first_chart() -> PathBuf {
+    workspace().join("compat-tests/vectors/chart-0.1.0")
+}
+
+/// Returns what `helm template` prints, or its complaint.
+pub fn template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
+    let installed = target_directory().join("clients/helm/bin/helm");
+    let mut command = Command::new(if installed.exists() { installed } else { "helm".into() });
+    let output = command.args(["template", RELEASE]).arg(chart).args(arguments).output();
+    let output = output.expect("helm is installed");
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+/// Writes a file and the directories above it. Returns its path.
+pub fn put(directory: &Path, name: &str, text: &str) -> String {
+    let file = directory.join(name);
+    fs::create_dir_all(file.parent().expect("a directory")).expect("writable");
+    fs::write(&file, text).expect("writable");
+    file.display().to_string()
+}
+
+/// Makes a chart that has no templates yet.
+pub fn empty_chart() -> TemporaryDirectory {
+    let directory = TemporaryDirectory::new();
+    put(&directory.path, "Chart.yaml", "apiVersion: v2\nname: test\nversion: 1.0.0\n");
+    directory
+}
+
+/// The objects of a release.
+#[derive(Clone)]
+pub struct Manifests(pub Vec<Value>);
+
+impl Manifests {
+    /// Renders the chart with a values file of this text, and with further arguments.
+    pub fn render(values: &str, arguments: &[&str]) -> Self {
+        let directory = TemporaryDirectory::new();
+        let values = put(&directory.path, "values.yaml", values);
+        let rendered = template(&chart(), &[&["-f", &values], arguments].concat());
+        Self::parse(&rendered.unwrap_or_else(|complaint| panic!("{complaint}")))
+    }
+
+    /// Returns the objects that the chart 0.1.0 made of its defaults.
+    pub fn of_first_chart() -> Self {
+        Self::parse(&fs::read_to_string(first_chart().join("manifests.yaml")).expect("a file"))
+    }
+
+    /// Lets helm translate the YAML, so that it is read as Kubernetes reads it.
+    pub fn parse(text: &str) -> Self {
+        const TRANSLATION: &str = "{{ range .Files.Get \"text\" | splitList \"\\n---\\n\" }}\n\
+                                   # {{ fromYaml . | toJson }}\n{{ end }}\nkind: Translation\n";
+        let translator = empty_chart();
+        put(&translator.path, "text", text);
+        put(&translator.path, "templates/json.yaml", TRANSLATION);
+        let lines = template(&translator.path, &[]).expect("a chart");
+        let objects = lines.lines().filter_map(|line| line.strip_prefix("# {"));
+        Self(
+            objects.map(|rest| serde_json::from_str(&format!("{{{rest}")).expect("JSON")).collect(),
+        )
+    }
+
+    /// Returns the last object of a kind.
+    pub fn object(&self, kind: &str) -> &Value {
+        self.0.iter().rfind(|object| object["kind"] == kind).unwrap_or_else(|| panic!("no {kind}"))
+    }
+
+    /// Returns the `spec` of the StatefulSet.
+    pub fn set(&self) -> &Value {
+        &self.object("StatefulSet")["spec"]
+    }
+
+    pub fn pod(&self) -> &Value {
+        &self.set()["template"]["spec"]
+    }
+
+    pub fn container(&self) -> &Value {
+        &self.pod()["containers"][0]
+    }
+
+    /// Returns the container's variables, each of which it must have only once.
+    pub fn variables(&self) -> BTreeMap<&str, &str> {
+        let all = items(&self.container()["env"]);
+        let variables: BTreeMap<_, _> =
+            all.iter().map(|one| (text(&one["name"]), text(&one["value"]))).collect();
+        assert_eq!(variables.len(), all.len(), "{all:?}");
+        variables
+    }
+}
+
+/// Returns the items of a list, which may be missing.
+pub fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+#[track_caller]
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is no string"))
+}

@@ -1,0 +1,190 @@
+---
+# Source: oxkeeper/templates/policies.yaml
+# Whoever reaches the ports 2888 and 3888 can join as a server. Probes and `kubectl port-forward` reach 8080 all the same.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: oxkeeper
+  labels:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: oxkeeper
+      app.kubernetes.io/instance: oxkeeper
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: client
+        - port: metrics
+    - ports:
+        - port: quorum
+        - port: election
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: oxkeeper
+              app.kubernetes.io/instance: oxkeeper
+
+---
+# Source: oxkeeper/templates/policies.yaml
+# Drains of nodes stop one member at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: oxkeeper
+  labels:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: oxkeeper
+      app.kubernetes.io/instance: oxkeeper
+---
+# Source: oxkeeper/templates/services.yaml
+# Names of the members. They look for each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: oxkeeper-members
+  labels:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+  ports:
+    - { name: client, port: 2181 }
+    - { name: quorum, port: 2888 }
+    - { name: election, port: 3888 }
+    - { name: metrics, port: 7000 }
+---
+# Source: oxkeeper/templates/services.yaml
+# For clients: leads to the members that serve.
+apiVersion: v1
+kind: Service
+metadata:
+  name: oxkeeper
+  labels:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+spec:
+  selector:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+  ports:
+    - { name: client, port: 2181, targetPort: client }
+
+---
+# Source: oxkeeper/templates/members.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: oxkeeper
+  labels:
+    app.kubernetes.io/name: oxkeeper
+    app.kubernetes.io/instance: oxkeeper
+spec:
+  serviceName: oxkeeper-members
+  replicas: 3
+  # No member is ready before a majority runs, so none may wait for the one before it.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: oxkeeper
+      app.kubernetes.io/instance: oxkeeper
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: oxkeeper
+        app.kubernetes.io/instance: oxkeeper
+    spec:
+      # Variables of services named `zoo` would look like settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: oxkeeper
+              app.kubernetes.io/instance: oxkeeper
+      containers:
+        - name: oxkeeper
+          image: "oxkeeper:0.1.0"
+          imagePullPolicy: IfNotPresent
+          env:
+            - name: ZOO_SERVERS
+              value: >-
+                server.1=oxkeeper-0.oxkeeper-members:2888:3888;2181
+                server.2=oxkeeper-1.oxkeeper-members:2888:3888;2181
+                server.3=oxkeeper-2.oxkeeper-members:2888:3888;2181
+            # Snapshots and log share the volume.
+            - name: ZOO_DATA_LOG_DIR
+              value: /data
+            - name: ZOO_AUTOPURGE_PURGEINTERVAL
+              value: "1"
+            # Others can join an ensemble of one, but not a standalone server.
+            - name: ZOO_STANDALONE_ENABLED
+              value: "false"
+            - name: ZOO_CFG_EXTRA
+              value: >-
+                electionPortBindRetry=0
+                metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
+                metricsProvider.httpPort=7000
+          ports:
+            - { name: client, containerPort: 2181 }
+            - { name: quorum, containerPort: 2888 }
+            - { name: election, containerPort: 3888 }
+            - { name: admin, containerPort: 8080 }
+            - { name: metrics, containerPort: 7000 }
+          # Ten minutes to read a large tree.
+          startupProbe:
+            httpGet: { path: /livez, port: admin }
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: { path: /livez, port: admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: admin }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources:
+            requests:
+              cpu: 100m
+              memory: 256Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: conf, mountPath: /conf }
+      volumes:
+        # zoo.cfg is written anew for each pod, so that a changed variable counts.
+        - { name: conf, emptyDir: {} }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 8Gi
