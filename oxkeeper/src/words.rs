@@ -49,7 +49,8 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
         // Java's TLS ports close plain connections without an answer.
         Ok(answer) if answer.is_empty() && !security.has_tls() => format!(
             "{shown}: it closed the connection without an answer. Either it does not know the \
-             word {word}, or this is its secureClientPort, which needs {}",
+             word {word}{}, or this is its secureClientPort, which needs {}",
+            if word == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" },
             security::HINT
         ),
         Ok(answer) => return Ok(answer),

@@ -56,6 +56,9 @@ words! {
     Dump "dump" [sessions];
     /// The environment of the process.
     Envi "envi" [environment];
+    /// The operations of ClickHouse Keeper, each with 1 if it is offered now. The word is unknown
+    /// without `oxkeeper.clickhouse.enabled`. (From ClickHouse Keeper.)
+    Ftfl "ftfl" [keeper_features];
     /// The trace mask.
     Gtmk "gtmk" [];
     /// Digests of the tree by zxid, one for every 128th transaction.
@@ -151,6 +154,8 @@ pub struct Needs {
     pub busy_paths: bool,
     /// `health`.
     pub health: bool,
+    /// `keeper_features`.
+    pub keeper_features: bool,
 }
 
 impl Needs {
@@ -168,6 +173,7 @@ impl Needs {
         metrics: false,
         busy_paths: false,
         health: false,
+        keeper_features: false,
     };
 }
 

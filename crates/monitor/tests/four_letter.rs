@@ -600,6 +600,9 @@ fn needs_name_all_that_a_word_prints() {
             if needs.health {
                 view.health = Some(Health::starting(1_700_000_000_000));
             }
+            if needs.keeper_features {
+                view.keeper_features = oxkeeper_proto::keeper::Features::READS;
+            }
             if needs.metrics {
                 view.metrics = Some(MetricsView {
                     reading: &reading,
@@ -618,6 +621,7 @@ fn needs_name_all_that_a_word_prints() {
             directory_sizes: true,
             sessions: true,
             digests: true,
+            keeper_features: true,
             watch_summary: true,
             watches_by_path: true,
             watches_by_session: true,

@@ -88,6 +88,10 @@ impl FourLetterWords {
 
     fn answer(&self, question: &Question) -> Vec<u8> {
         let command = question.command;
+        // ZooKeeper closes the connection at a word that it does not know.
+        if command == Command::Ftfl && !self.dispatcher.services.config.clients.clickhouse_enabled {
+            return Vec::new();
+        }
         if !self.whitelist.allows(command) {
             return command.refusal().into_bytes();
         }

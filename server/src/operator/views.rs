@@ -242,6 +242,9 @@ impl Views {
                 .map(|(zxid, digest)| DigestView { zxid, digest: digest as i64 })
                 .collect();
         }
+        if needs.keeper_features {
+            view.keeper_features = services.dialect.offer(&dispatcher.tree()).features;
+        }
         if needs.watch_summary {
             view.watch_summary = self.watch_summary();
         }

@@ -143,6 +143,7 @@ impl AdminCommand {
             environment: matches!(self, C::Environment | C::SystemProperties),
             metrics: statistics || matches!(self, C::Monitor),
             busy_paths: false,
+            keeper_features: false,
             health: matches!(self, C::Monitor),
         }
     }

@@ -56,6 +56,10 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
             view.data_dir_size_bytes, view.log_dir_size_bytes
         ),
         Command::Dump => dump(view, out),
+        Command::Ftfl => view
+            .keeper_features
+            .list()
+            .try_for_each(|(name, is_offered)| writeln!(out, "{name}\t{}", u8::from(is_offered))),
         Command::Hash => view
             .digests
             .iter()

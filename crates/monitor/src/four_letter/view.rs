@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use oxkeeper_java_text::Zone;
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_replica::core::CoreCounts;
 pub use oxkeeper_replica::java_address::JavaAddress;
@@ -65,6 +66,8 @@ pub struct ServerView<'a> {
     pub metrics: Option<MetricsView<'a>>,
     /// For `hlth` and `mntr`.
     pub health: Option<Health>,
+    /// For `ftfl`: what a new connection is offered.
+    pub keeper_features: Features,
     /// For `mntr`, on a member of an ensemble.
     pub elections: Option<CoreCounts>,
 }
