@@ -2,6 +2,7 @@
 //! these directories. It changes nothing. [`super::members`] asks the other members of an ensemble.
 
 mod java_only;
+mod keeper;
 
 use crate::commands::directories_of;
 use crate::{members, security};
@@ -173,6 +174,9 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     if let Some(places) = usable {
         check_files(&mut report, places)?;
+        if let Some(warning) = keeper::warning(places) {
+            report.odd(&warning);
+        }
     }
     if let Some(config) = loaded.as_ref().map(|loaded| &loaded.config).filter(|_| asks_members)
         && let Some(ensemble) = &config.ensemble

@@ -8,6 +8,7 @@ use crate::operator::limits::{self, Audience};
 use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
+use oxkeeper_monitor::health::keeper::MARKS;
 use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time};
 use oxkeeper_monitor::service_manager;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
@@ -33,6 +34,10 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         let waits_since_ms = notes.watch_writes(&core, now.mono_ms);
         (ensemble, core.is_read_only(), services.status.get(), waits_since_ms, notes.service())
     };
+    let keeper_marks = {
+        let tree = dispatcher.tree();
+        MARKS.into_iter().filter(|mark| tree.get(mark).is_some()).collect()
+    };
     let health = notes.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
@@ -54,6 +59,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         clock: notes.clock(now),
         certificates: super::certificates::in_use(),
         dropped: config.security.dropped.clone(),
+        keeper_marks,
         misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
     });
     Health { ports: super::ports::list(services), ..health }

@@ -537,11 +537,17 @@ pub const OURS: &[Command] = &[
     },
     Command {
         explains_options: true,
-        switches: &[flag("dry-run", "Print what would change, and change nothing")],
+        switches: &[
+            flag("dry-run", "Print what would change, and change nothing"),
+            flag(
+                "skip-keeper",
+                "Leave out /keeper, whose znodes from ClickHouse Keeper make ClickHouse hang",
+            ),
+        ],
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-m] [-n] [-s] [--dry-run] file path",
+            "[-f] [-m] [-n] [-s] [--dry-run] [--skip-keeper] file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 MASKED,

@@ -1,10 +1,11 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
 //! An export is no snapshot: it may contain changes that clients make meanwhile. [`mod@export`]
-//! describes the file, [`sequences`] restores the counters of sequential znodes, and [`dry_run`]
-//! tells what an import would do.
+//! describes the file, [`sequences`] restores the counters of sequential znodes, [`dry_run`] tells
+//! what an import would do, and [`keeper`] deals with the znodes of ClickHouse Keeper.
 
 mod dry_run;
+mod keeper;
 
 use super::export_file;
 use super::sequences::{self, Behind, Sequences, children_ever};
@@ -274,9 +275,16 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     }
     let most = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
     let (replaces, keeps_acl) = (arguments.given.has("f"), !arguments.given.has("n"));
+    let mut filter = keeper::KeeperFilter::new(context, root, arguments.has_switch("skip-keeper"))?;
+    let mut read_admitted = |add: &mut dyn FnMut(Node) -> Result<(), Failure>| {
+        let admit = |node| {
+            if filter.admits(&node) { check(&node).and_then(|()| add(node)) } else { Ok(()) }
+        };
+        read_nodes(name, admit).map(|()| filter.report())
+    };
     if arguments.has_switch("dry-run") {
         let mut plan = dry_run::Plan::new(context, root, replaces, keeps_acl)?;
-        read_nodes(name, |node| check(&node).and_then(|()| plan.add(node)))?;
+        read_admitted(&mut |node| plan.add(node))?;
         return plan.finish(most);
     }
     let mut importer = Importer {
@@ -288,7 +296,7 @@ pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         outcome: Outcome::default(),
         sequences: Sequences::default(),
     };
-    read_nodes(name, |node| check(&node).and_then(|()| importer.add(node)))?;
+    read_admitted(&mut |node| importer.add(node))?;
     importer.take_all()?;
     let Outcome { created, replaced, skipped } = importer.outcome;
     let behind = importer.sequences.restore(context, most)?;

@@ -3,10 +3,10 @@
 mod joining;
 mod limits;
 
-use super::certificates;
 use super::facts::{Contact, EnsembleFacts, Facts};
 use super::units::duration;
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
+use super::{certificates, keeper};
 use oxkeeper_proto::Zxid;
 use oxkeeper_tls::Misfit;
 use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};
@@ -130,6 +130,10 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
             Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())
         }),
     );
+    if !facts.keeper_marks.is_empty() {
+        let what = keeper::text(&facts.keeper_marks);
+        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, keeper::REMEDY));
+    }
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(
@@ -573,6 +577,7 @@ mod tests {
             certificates: Vec::new(),
             misfits: Vec::new(),
             dropped: Vec::new(),
+            keeper_marks: Vec::new(),
         }
     }
 

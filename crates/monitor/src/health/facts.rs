@@ -44,6 +44,8 @@ pub struct Facts {
     pub misfits: Vec<Misfit>,
     /// The protection that was asked for and is not in force.
     pub dropped: Vec<Wish>,
+    /// Those of [`super::keeper::MARKS`] that the tree has.
+    pub keeper_marks: Vec<&'static str>,
 }
 
 /// What clients get.

@@ -7,6 +7,7 @@
 //! | `facts` | what the runtime knows at one moment |
 //! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
 //! | `certificates` | the rules for certificates, revocation lists and their files |
+//! | `keeper` | the znodes of a tree that was copied from ClickHouse Keeper |
 //! | `ports` | how the ports are protected |
 //! | `text` | the value as text and as JSON |
 //! | `units` | durations and sizes for people |
@@ -14,6 +15,7 @@
 mod assess;
 pub mod certificates;
 mod facts;
+pub mod keeper;
 mod ports;
 mod text;
 mod units;
@@ -72,6 +74,7 @@ kinds! {
     Certificate     "certificate"    "A certificate or revocation list is near its end or not valid, or its file cannot be used.";
     CertificateHost "certificate-host" "The certificate of a member does not name its host.";
     Protection      "protection"     "Protection was asked for, and is not in force.";
+    KeeperZnodes    "keeper-znodes"  "The tree has znodes of ClickHouse Keeper, which make ClickHouse hang.";
     Elections       "elections"      "Leaders do not last.";
     DiskLow         "disk-low"       "A disk is nearly full.";
     InodesLow       "inodes-low"     "A disk has few inodes left.";
