@@ -44,6 +44,7 @@ pub(crate) fn count(program: &Path, directory: &Path, reactors: &[usize]) -> io:
         let server = Profiled::start(
             program,
             directory,
+            "",
             &environment,
             "--dump-instr=yes --compress-strings=no --compress-pos=no",
         )?;

@@ -55,6 +55,7 @@ oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory un
   --brief               prints the expected results to standard error
 oxkeeper-bench document [ensemble] --write FILE  format the document again, without measuring
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
+  --clickhouse          counts without and with oxkeeper.clickhouse.enabled, and fails above 2 % more
   --reactors LIST       counts atomic instructions instead, with these numbers of reactors (for instance 2,4,8)
 oxkeeper-bench growth [--znodes N]               grows a tree, and serves, snapshots and restarts it after each step (default 1000000)
 oxkeeper-bench peers --etcd PROGRAM --etcd-benchmark PROGRAM   measures etcd beside Java and Oxkeeper, with one and three members
@@ -121,7 +122,7 @@ fn help() -> String {
     text
 }
 
-const FLAGS: [&str; 3] = ["quick", "brief", "help"];
+const FLAGS: [&str; 4] = ["quick", "brief", "help", "clickhouse"];
 const VALUES: &[&str] = &[
     "etcd",
     "etcd-benchmark",

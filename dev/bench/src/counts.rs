@@ -2,14 +2,15 @@
 //! programs on the machine have no effect.
 //!
 //! The server runs as usual, and one load after the other is sent to it. The counts are compared
-//! with those of a file, or written there. `atomics` counts what reactors share.
+//! with those of a file, or written there, or compared with those of a server that offers the
+//! operations of ClickHouse Keeper. `atomics` counts what reactors share.
 
 use crate::atomics;
 use crate::command::Options;
 use crate::compare;
-use crate::frame::op;
+use crate::frame::{self, op};
 use crate::pool::{Opening, Pace, Pool, Stop};
-use crate::server::{Kind, Scratch, Server};
+use crate::server::{BlockingSession, Kind, Scratch, Server};
 use crate::source::{self, Creates, Source};
 use std::fmt::Write as _;
 use std::fs;
@@ -89,8 +90,13 @@ const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n"
 /// Increase, in percent, from which a comparison fails.
 const MOST_PERCENT_MORE: f64 = 10.0;
 
+/// The option for ClickHouse, and by how many percent it may raise the counts of plain clients.
+const CLICKHOUSE: &str = "oxkeeper.clickhouse.enabled=true\n";
+const MOST_PERCENT_FOR_CLICKHOUSE: f64 = 2.0;
+
 /// Starts a server under valgrind, counts all loads, and compares the counts with the file after
-/// `--against`, or writes them into the one after `--write`.
+/// `--against`, or writes them into the one after `--write`. With `--clickhouse` it compares a
+/// server that has that option with one that has not.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     let program = PathBuf::from(options.text("oxkeeper").unwrap_or("target/release/oxkeeper"));
     let program =
@@ -105,7 +111,11 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         println!("{}", report.map_err(|error| error.to_string())?);
         return Ok(());
     }
-    let counts = count(&program, &directory).map_err(|error| error.to_string())?;
+    let count = |settings| count(&program, &directory, settings).map_err(|e| e.to_string());
+    let counts = count("")?;
+    if options.flag("clickhouse") {
+        return report(&count(CLICKHOUSE)?, &counts, MOST_PERCENT_FOR_CLICKHOUSE);
+    }
     if let Some(path) = options.text("write") {
         fs::write(path, text_of(&counts)).map_err(|error| format!("{path}: {error}"))?;
     }
@@ -115,21 +125,30 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         }
         None => Vec::new(),
     };
-    let (table, more) = compare_counts(&counts, &earlier);
+    report(&counts, &earlier, MOST_PERCENT_MORE)
+}
+
+/// Prints the counts, and fails if one has grown by more than so many percent.
+fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), String> {
+    let (table, more) = compare_counts(counts, earlier, most_percent);
     print!("{table}");
     if more.is_empty() {
         return Ok(());
     }
-    Err(format!(
-        "more than {MOST_PERCENT_MORE} % more instructions than before: {}",
-        more.join(", ")
-    ))
+    Err(format!("more than {most_percent} % more instructions than before: {}", more.join(", ")))
 }
 
 type Counts = Vec<(String, f64)>;
 
-fn count(program: &Path, directory: &Path) -> io::Result<Counts> {
-    let server = Profiled::start(program, directory, "", "")?;
+fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
+    let server = Profiled::start(program, directory, settings, "", "")?;
+    if settings == CLICKHOUSE {
+        // A server ignores an option that it does not know.
+        let flags = frame::read(op::GET_DATA, "/keeper/feature_flags", false);
+        BlockingSession::open(server.server.address)?
+            .must(flags)
+            .map_err(|error| io::Error::other(format!("the server offers no flags: {error}")))?;
+    }
     let mut counts = Vec::new();
     for load in COUNTED {
         let (mut pool, _) = Pool::open(server.server.address, Opening::gently(load.sessions))?;
@@ -158,11 +177,12 @@ pub(crate) struct Profiled {
 }
 
 impl Profiled {
-    /// Starts a server. `environment` is of the form `NAME=value`, and `options` are further ones
-    /// of callgrind.
+    /// Starts a server. `settings` are further lines of zoo.cfg, `environment` is of the form
+    /// `NAME=value`, and `options` are further ones of callgrind.
     pub fn start(
         program: &Path,
         directory: &Path,
+        settings: &str,
         environment: &str,
         options: &str,
     ) -> io::Result<Self> {
@@ -180,7 +200,7 @@ impl Profiled {
         let mut server = Server::spawn(
             &Kind::Oxkeeper { program: script, measures_holds: false },
             Scratch::new(directory)?,
-            SETTINGS,
+            &format!("{SETTINGS}{settings}"),
         )?;
         server.wait_ready(Duration::from_secs(120))?;
         compare::populate(server.address)?;
@@ -249,7 +269,7 @@ fn parse(text: &str) -> Result<Counts, String> {
 }
 
 /// Returns a table, and the loads that need too many more instructions than before.
-fn compare_counts(counts: &Counts, earlier: &Counts) -> (String, Vec<String>) {
+fn compare_counts(counts: &Counts, earlier: &Counts, most_percent: f64) -> (String, Vec<String>) {
     let (column, rule) = if earlier.is_empty() { ("", "") } else { (" before |", "---|") };
     let mut table = format!("| operation | user instructions |{column}\n|---|---|{rule}\n");
     let mut more = Vec::new();
@@ -262,7 +282,7 @@ fn compare_counts(counts: &Counts, earlier: &Counts) -> (String, Vec<String>) {
         });
         let cell = if earlier.is_empty() { String::new() } else { format!(" {change} |") };
         writeln!(table, "| {title} | {count:.0} |{cell}").expect("a string takes all");
-        if before.is_some_and(|before| *count > before * (1.0 + MOST_PERCENT_MORE / 100.0)) {
+        if before.is_some_and(|before| *count > before * (1.0 + most_percent / 100.0)) {
             more.push(format!("{key} {change}"));
         }
     }
@@ -281,7 +301,7 @@ mod tests {
             ("set".to_owned(), 5501.0),
             ("create".to_owned(), 9.0),
         ];
-        let (table, more) = compare_counts(&counts, &before);
+        let (table, more) = compare_counts(&counts, &before, MOST_PERCENT_MORE);
         assert_eq!(more, ["set 5000 (+10.0 %)"]);
         assert!(
             table
