@@ -3,6 +3,7 @@
 //! its frames, one at a time. Its xids go on over reconnects, so that session and cxid identify a
 //! write.
 
+pub mod keeper;
 mod workload;
 
 use crate::hearing::{Answer, Hearing, Read, Table};
@@ -79,6 +80,8 @@ enum What {
     Acl,
     /// Not a read, but the request for a persistent watch.
     Stays(AddWatchMode),
+    /// A read whose reply [`keeper`] checks.
+    Keeper,
 }
 
 /// The kinds of watches: one-shot, persistent, and persistent recursive.
@@ -118,6 +121,8 @@ pub struct Client {
     seen_zxid: i64,
     /// What it has read, and the events of its watches.
     pub hearing: Hearing,
+    /// Set if it also speaks ClickHouse Keeper's dialect.
+    speaker: Option<keeper::Speaker>,
     /// Whether its server has no leader and serves reads only. What the client reads there is not
     /// compared with anything.
     is_reading: bool,
@@ -160,6 +165,7 @@ impl Client {
             has_ended: false,
             seen_zxid: 0,
             hearing: Hearing::of(index),
+            speaker: None,
             is_reading: false,
             probed: None,
             can_be_read_only,
@@ -169,6 +175,11 @@ impl Client {
             syncs: 0,
             read_only: 0,
         }
+    }
+
+    /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
+    pub fn in_run(self, seed: u64) -> Self {
+        Self { speaker: keeper::Speaker::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.
@@ -197,6 +208,9 @@ impl Client {
         self.readable = true;
         self.last = self.wanted.take();
         self.has_been_answered = false;
+        if let Some(speaker) = &mut self.speaker {
+            speaker.begin_connection(&mut self.hearing);
+        }
         let learned = self.handle(now_ms, Input::LinkUp);
         assert_eq!(learned, [], "a connection alone shows nothing");
     }
@@ -275,6 +289,9 @@ impl Client {
     /// When an answer is wrong or out of order.
     pub fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<Learned> {
         let end = self.notice_end(bytes);
+        if let Some(speaker) = &mut self.speaker {
+            speaker.receive(bytes, &mut self.hearing);
+        }
         // The state machine gets the bytes in two pieces.
         let (first, second) = bytes.split_at(bytes.len() / 2);
         let mut learned = self.handle(now_ms, Input::Received(first));
@@ -559,6 +576,7 @@ fn hear(hearing: &mut Hearing, asked: &Unanswered, completion: &Completion<'_>) 
         What::Stays(mode) => {
             return hearing.stays(path, *mode == AddWatchMode::PersistentRecursive);
         }
+        What::Keeper => return,
         _ if !is_there => Answer::NoNode,
         What::Exists => Answer::Stat(reply::stat(body).expect("a Stat")),
         What::Data => {

@@ -2,6 +2,11 @@
 //! replayed on it in the order of their zxids, and what clients have read and heard must agree with
 //! it.
 
+mod keeper;
+
+pub use keeper::KeeperCounts;
+
+use crate::client::keeper::{Exchange, op};
 use crate::hearing::{Acl, Answer, Hearing, Read, Stretch, Table, Watch};
 use crate::trace::trace;
 use bytes::Bytes;
@@ -45,6 +50,8 @@ pub struct Model {
     nodes: BTreeMap<String, Node>,
     sessions: BTreeMap<i64, i32>,
     changes: Vec<Change>,
+    /// The cases of ClickHouse Keeper's dialect that were checked.
+    pub keeper: KeeperCounts,
 }
 
 impl Model {
@@ -58,14 +65,25 @@ impl Model {
             heard.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
         reads.sort_by_key(|(_, read)| read.zxid);
         let mut reads = reads.into_iter().peekable();
+        let mut exchanges: Vec<&Exchange> = heard.iter().flat_map(|h| &h.exchanges).collect();
+        // A write comes before the reads that show it.
+        exchanges.sort_by_key(|exchange| (exchange.zxid, op::is_read(exchange.op)));
+        let mut exchanges = exchanges.into_iter().peekable();
         for (zxid, payload) in txns {
             while let Some((client, read)) = reads.next_if(|(_, read)| read.zxid < zxid) {
                 model.check_read(client, read);
             }
+            while let Some(read) = exchanges.next_if(|read| read.zxid < zxid) {
+                model.check_keeper_read(read);
+            }
             let logged = LoggedTxn::read(payload).expect("a transaction");
             trace!("model: {logged:?}");
-            model.apply(&logged);
+            match exchanges.next_if(|write| write.zxid == zxid && !op::is_read(write.op)) {
+                Some(write) => model.apply_keeper_write(write, &logged),
+                None => model.apply(&logged),
+            }
         }
+        exchanges.for_each(|read| model.check_keeper_read(read));
         reads.for_each(|(client, read)| model.check_read(client, read));
         for hearing in heard {
             hearing.watches.iter().for_each(|watch| model.check_watch(hearing.client, watch));

@@ -4,7 +4,7 @@
 use crate::client::Learned;
 use crate::hearing::Hearing;
 use crate::machine::Start;
-use crate::model::Model;
+use crate::model::{KeeperCounts, Model};
 use crate::process::Event;
 use bytes::Bytes;
 use oxkeeper_proto::txn::LoggedTxn;
@@ -214,10 +214,12 @@ impl Oracle {
     }
 
     /// Replays the history up to the last recovery on the naive tree, and compares what clients
-    /// have read and heard.
-    pub fn replay(&self, heard: &[&Hearing]) {
+    /// have read and heard. Returns the cases of ClickHouse Keeper's dialect among that.
+    pub fn replay(&self, heard: &[&Hearing]) -> KeeperCounts {
         let txns = self.transactions.iter().map(|(zxid, payload)| (*zxid, payload));
-        Model::replay(txns, heard).compare(&self.reference);
+        let model = Model::replay(txns, heard);
+        model.compare(&self.reference);
+        model.keeper
     }
 
     fn compare(&self, tree: &Tree) {

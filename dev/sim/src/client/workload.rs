@@ -11,6 +11,9 @@ impl Client {
         }
         self.number += 1;
         let number = self.number;
+        if number > 1 && self.ask_in_dialect(now_ms) {
+            return;
+        }
         let (index, node) = (self.index, random.below(12));
         let own = format!("/client{index}");
         let some = format!("{own}/n{node}");
@@ -76,6 +79,20 @@ impl Client {
         }
         let learned = self.drain(now_ms);
         assert_eq!(learned, [], "a request alone shows nothing");
+    }
+
+    /// Makes a request of ClickHouse Keeper's dialect, and returns whether one was drawn.
+    fn ask_in_dialect(&mut self, now_ms: u64) -> bool {
+        // The flags are those of one connection, so no request may wait for the next.
+        let speaker = self.speaker.as_mut().filter(|_| matches!(self.line, Line::Up { .. }));
+        let request = speaker.and_then(|it| it.request(self.next_xid, &marked(self.number, 10)));
+        let Some((code, body)) = request else { return false };
+        let read = Reading { path: String::new(), what: What::Keeper, watch: false };
+        let operation = Operation::Raw { op: OpCode(code), body: &body, watch: None };
+        self.submit(now_ms, &operation, OpCode(code), keeper::op::is_read(code).then_some(read));
+        let learned = self.drain(now_ms);
+        assert_eq!(learned, [], "a request alone shows nothing");
+        true
     }
 
     /// Makes a request on znodes of its own.
@@ -249,7 +266,7 @@ impl Client {
                 (Operation::GetChildren { path, watch: watcher, with_stat }, OpCode::GET_CHILDREN)
             }
             What::Acl => (Operation::GetAcl { path }, OpCode::GET_ACL),
-            What::Stays(_) => unreachable!("no read"),
+            What::Stays(_) | What::Keeper => unreachable!("no plain read"),
         };
         self.submit(now_ms, &operation, op, Some(Reading { path: named.clone(), what, watch }));
     }

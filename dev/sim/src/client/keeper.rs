@@ -1,0 +1,229 @@
+//! The part of a simulated client that speaks ClickHouse Keeper's dialect, in a quarter of the
+//! runs. Like ClickHouse, it reads the flags on each connection, sends only what they offer, and
+//! loses its watches with the connection.
+//!
+//! `crates/client` does not know the dialect. It carries these requests as raw bytes, and this
+//! module reads the replies and events from the connection by itself. All its znodes are below
+//! [`ROOT`], where no other request of the simulator sets a watch. All its decisions come from
+//! random streams of their own, so runs without the dialect do not depend on it.
+
+mod exchange;
+
+pub use exchange::{Exchange, Outcome, Part, op};
+
+use crate::hearing::{Answer, Hearing, Table};
+use crate::random::Random;
+use oxkeeper_proto::{ErrorCode, Reader};
+use std::collections::BTreeMap;
+
+/// The root of the subtree that all clients of the dialect share.
+pub const ROOT: &str = "/house";
+pub const FLAGS_PATH: &str = "/keeper/feature_flags";
+/// Flags 0 to 5.
+pub const ALL_FLAGS: u8 = 0xfc;
+/// Those of them that need no leader: 0, 1 and 5.
+pub const READ_FLAGS: u8 = 0xc4;
+const EVENT_XID: i32 = -1;
+
+/// Returns whether the dialect is used in the run of a seed.
+pub fn is_in_run(seed: u64) -> bool {
+    Random::new(seed ^ 0x00c1_1c41).one_in(4)
+}
+
+/// Returns whether the dialect is switched on for one life of a member. In half of the runs with
+/// the dialect, a third of the lives are without it.
+pub fn is_in_life(seed: u64, life: u64) -> bool {
+    is_in_run(seed)
+        && (Random::new(seed ^ 0xd1ff).one_in(2) || !Random::new(!seed ^ life).one_in(3))
+}
+
+/// What is known of the flags of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flags {
+    Unread,
+    Asked,
+    Known(u8),
+}
+
+/// The state of the dialect in one client.
+pub struct Speaker {
+    random: Random,
+    flags: Flags,
+    /// The requests of this connection that have no reply yet, by xid.
+    unanswered: BTreeMap<i32, (i32, Vec<Part>)>,
+    /// The watches of this connection.
+    watches: Hearing,
+}
+
+impl Speaker {
+    /// Returns the state for all clients but one in a run with the dialect.
+    pub fn draw(seed: u64, client: usize) -> Option<Self> {
+        (is_in_run(seed) && client != 0).then(|| Self {
+            random: Random::new(seed.rotate_left(17) ^ client as u64),
+            flags: Flags::Unread,
+            unanswered: BTreeMap::new(),
+            watches: Hearing::of(client),
+        })
+    }
+
+    /// Forgets the last connection.
+    pub fn begin_connection(&mut self, hearing: &mut Hearing) {
+        self.flags = Flags::Unread;
+        self.unanswered.clear();
+        self.watches.ended();
+        hearing.watches.append(&mut self.watches.watches);
+    }
+
+    /// Draws the next request, as its operation and its body. Returns `None` if it is to be one of
+    /// ZooKeeper's.
+    pub fn request(&mut self, xid: i32, data: &[u8]) -> Option<(i32, Vec<u8>)> {
+        let (op, parts) = match self.flags {
+            Flags::Unread => {
+                self.flags = Flags::Asked;
+                (op::GET_DATA, vec![Part::new(op::GET_DATA, FLAGS_PATH.to_owned(), 0)])
+            }
+            Flags::Known(ALL_FLAGS) if self.random.one_in(2) => self.write(data),
+            Flags::Known(ALL_FLAGS | READ_FLAGS) if self.random.one_in(2) => self.read(),
+            Flags::Asked | Flags::Known(_) => return None,
+        };
+        let body = exchange::encode(op, &parts);
+        self.unanswered.insert(xid, (op, parts));
+        Some((op, body))
+    }
+
+    /// Draws one of 15 paths, up to three levels below the root.
+    fn path(&mut self) -> String {
+        let depth = [0, 1, 1, 1, 2, 2, 2, 3][self.random.below(8) as usize];
+        (0..depth).fold(ROOT.to_owned(), |path, _| format!("{path}/{}", self.random.below(2)))
+    }
+
+    fn pick(&mut self, values: &[i32]) -> i32 {
+        values[self.random.below(values.len() as u64) as usize]
+    }
+
+    fn read(&mut self) -> (i32, Vec<Part>) {
+        if self.random.one_in(3) {
+            return (op::FILTERED_LIST, vec![self.read_part(op::FILTERED_LIST)]);
+        }
+        let parts = (0..1 + self.random.below(5)).map(|_| {
+            let op = self.pick(&op::READS);
+            self.read_part(op)
+        });
+        (op::MULTI_READ, parts.collect())
+    }
+
+    fn read_part(&mut self, op: i32) -> Part {
+        let (path, filter) = (self.path(), self.pick(&[0, 1, 2]));
+        let filter = if op == op::FILTERED_LIST { filter } else { 0 };
+        Part { watch: self.random.one_in(3), ..Part::new(op, path, filter) }
+    }
+
+    fn write(&mut self, data: &[u8]) -> (i32, Vec<Part>) {
+        const OWN: [i32; 3] =
+            [op::CHECK_NOT_EXISTS, op::CREATE_IF_NOT_EXISTS, op::REMOVE_RECURSIVE];
+        const PLAIN: [i32; 4] = [op::CREATE, op::DELETE, op::SET_DATA, op::CHECK];
+        match self.random.below(3) {
+            0 => {
+                let op = self.pick(&OWN);
+                (op, vec![self.write_part(op, data)])
+            }
+            // A znode with all its ancestors, as ClickHouse creates them.
+            1 => {
+                let last = self.write_part(op::CREATE_IF_NOT_EXISTS, data);
+                let ancestors = last.path.match_indices('/').skip(1).map(|(end, _)| Part {
+                    path: last.path[..end].to_owned(),
+                    number: 0,
+                    ..last.clone()
+                });
+                (op::MULTI, ancestors.chain([last.clone()]).collect())
+            }
+            _ => {
+                let parts = (0..1 + self.random.below(4)).map(|_| {
+                    let op =
+                        if self.random.one_in(3) { self.pick(&PLAIN) } else { self.pick(&OWN) };
+                    self.write_part(op, data)
+                });
+                (op::MULTI, parts.collect())
+            }
+        }
+    }
+
+    fn write_part(&mut self, op: i32, data: &[u8]) -> Part {
+        let path = self.path();
+        let number = match op {
+            op::CREATE | op::CREATE_IF_NOT_EXISTS => {
+                i32::from(path != ROOT && self.random.one_in(3))
+            }
+            op::REMOVE_RECURSIVE => self.pick(&[1, 2, 3, 10_000, 10_000]),
+            _ => self.pick(&[-1, -1, 0, 1]),
+        };
+        Part { data: data.to_vec(), ..Part::new(op, path, number) }
+    }
+
+    /// Reads whole frames from the server, and records what the model is to check.
+    ///
+    /// # Panics
+    /// When a reply has another layout than ClickHouse expects, or an event has no watch.
+    pub fn receive(&mut self, bytes: &[u8], hearing: &mut Hearing) {
+        // The connect response, which has another header, comes before the flags are asked for.
+        if self.flags == Flags::Unread {
+            return;
+        }
+        let mut frames = Reader::with_max_length(bytes, i32::MAX);
+        while !frames.rest().is_empty() {
+            let frame = frames.buffer().expect("a whole frame").expect("a length");
+            let mut r = Reader::new(frame);
+            let (xid, zxid, error) =
+                (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
+            if xid == EVENT_XID {
+                let (kind, _state) = (r.int().expect("kind"), r.int().expect("state"));
+                let path = exchange::text(&mut r);
+                if path.starts_with(ROOT) {
+                    self.watches.watch_event(kind, &path, zxid);
+                }
+            } else if xid > 0 && zxid >= 0 {
+                self.watches.replied(zxid);
+                if let Some((op, parts)) = self.unanswered.remove(&xid) {
+                    self.answered(Exchange::decode(zxid, op, parts, error, r), hearing);
+                }
+            }
+        }
+        hearing.watches.append(&mut self.watches.watches);
+    }
+
+    fn answered(&mut self, exchange: Exchange, hearing: &mut Hearing) {
+        // These errors say nothing about the tree.
+        const UNRELATED: [ErrorCode; 4] = [
+            ErrorCode::SYSTEM_ERROR,
+            ErrorCode::SESSION_EXPIRED,
+            ErrorCode::SESSION_MOVED,
+            ErrorCode::EPHEMERAL_ON_LOCAL_SESSION,
+        ];
+        if exchange.outcomes.iter().any(|outcome| UNRELATED.contains(&outcome.error)) {
+            return;
+        }
+        if let Some(flags) = exchange.flags() {
+            self.flags = Flags::Known(flags);
+        }
+        for (part, outcome) in exchange.parts.iter().zip(&exchange.outcomes) {
+            let table = match (part.op, &outcome.answer) {
+                _ if !part.watch => continue,
+                (op::EXISTS, None) => Table::Exist,
+                (_, None) => continue,
+                (_, Some(Answer::Children(..))) => Table::Child,
+                (_, Some(_)) => Table::Node,
+            };
+            self.watches.armed(table, &part.path);
+        }
+        hearing.exchanges.push(exchange);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// `tests/cluster.rs` has these seeds for situations that other requests would not lead to.
+    #[test]
+    fn the_seeds_of_special_situations_are_without_the_dialect() {
+        assert!(![83_287, 89_099].into_iter().any(super::is_in_run));
+    }
+}
