@@ -16,11 +16,22 @@ pub(crate) fn fetch_java_clients() -> Result<(), String> {
 }
 
 pub(crate) fn fetch_kazoo() -> Result<(), String> {
-    let venv = directory("venv");
-    let requirements = sources().join("kazoo/requirements.txt");
+    fetch_python("kazoo", "venv", &[])
+}
+
+/// Installs ClickHouse as a Python extension, without the libraries for data frames.
+pub(crate) fn fetch_chdb() -> Result<(), String> {
+    fetch_python("clickhouse", "clickhouse", &["--no-deps", "--no-compile"])
+}
+
+/// Installs what `clients/<source>/requirements.txt` lists into the environment `name`.
+fn fetch_python(source: &str, name: &str, options: &[&str]) -> Result<(), String> {
+    let venv = directory(name);
+    let requirements = sources().join(source).join("requirements.txt");
     refresh(&venv, &requirements, || {
         execute(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
-        execute(Command::new(venv.join("bin/pip")).args(["-q", "install", "-r"]).arg(&requirements))
+        let mut pip = Command::new(venv.join("bin/pip"));
+        execute(pip.args(["-q", "install"]).args(options).arg("-r").arg(&requirements))
     })
 }
 

@@ -83,6 +83,9 @@ pub static KAZOO: Need = Need {
     fetch: clients::fetch_kazoo,
     ..Need::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
 };
+/// ClickHouse within a Python process.
+pub static CHDB: Need =
+    Need { fetch: clients::fetch_chdb, ..Need::packages("chdb", &["python3-venv"]) };
 pub static NODE: Need =
     Need { fetch: || clients::fetch_modules("node"), ..Need::packages("node", &["nodejs", "npm"]) };
 /// For the console's test, with the library that controls it.
@@ -172,6 +175,7 @@ pub static FOR_CI: &[&Need] = &[
     &JAVA,
     &JAVA_CLIENTS,
     &KAZOO,
+    &CHDB,
     &NODE,
     &BROWSER,
     &GO,

@@ -1,0 +1,148 @@
+"""Runs the features of ClickHouse that keep their state in ZooKeeper, and prints their results.
+
+    loads.py DIRECTORY HOST:PORT[,HOST:PORT...]
+
+Each load prints `@begin NAME`, `@halfway NAME` and `@end NAME`, and goes on after a line of input,
+so that the caller can count requests or kill a server. ClickHouse's log is DIRECTORY/clickhouse.log.
+"""
+
+import faulthandler
+import importlib
+import importlib.util
+import os
+import sys
+import time
+import types
+from pathlib import Path
+
+from bucket import Bucket
+
+PATIENCE_SECONDS = 90
+ROWS_OF_FILE = 10
+
+# With these settings and the environment below, ClickHouse connects to the given servers and to
+# the bucket only. By default it may ask a cloud's metadata service for credentials and a region.
+CONFIGURATION = """<clickhouse>
+  <logger><level>trace</level><log>{directory}/clickhouse.log</log><async>0</async></logger>
+  <zookeeper>{nodes}<zookeeper_load_balancing>in_order</zookeeper_load_balancing></zookeeper>
+  <keeper_map_path_prefix>/keeper_map</keeper_map_path_prefix>
+  <s3><use_environment_credentials>0</use_environment_credentials><region>us-east-1</region></s3>
+  <send_crash_reports><enabled>0</enabled></send_crash_reports>
+</clickhouse>"""
+ENVIRONMENT = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_REGION": "us-east-1"}
+
+
+class ClickHouse:
+    def __init__(self, directory: Path, servers: list[str]) -> None:
+        nodes = "".join(
+            "<node><host>{}</host><port>{}</port></node>".format(*server.split(":"))
+            for server in servers
+        )
+        file = directory / "clickhouse.xml"
+        file.write_text(CONFIGURATION.format(directory=directory, nodes=nodes))
+        os.environ.clear()
+        os.environ.update(ENVIRONMENT, HOME=str(directory))
+        # `import chdb` starts and stops an engine, after which S3Queue refuses to run. So the
+        # package is replaced by an empty one, and only its extension is loaded.
+        package = types.ModuleType("chdb")
+        package.__path__ = importlib.util.find_spec("chdb").submodule_search_locations
+        sys.modules["chdb"] = package
+        engine = importlib.import_module("chdb._chdb")
+        self.connection = engine.connect(f"{directory}/database?config-file={file}")
+
+    def run(self, statement: str) -> str:
+        """Repeats a statement while no server has a leader, as an application would."""
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while True:
+            try:
+                return self.connection.query(statement, "TSV").bytes().decode().strip()
+            except RuntimeError as error:
+                passing = ("Connection loss", "Session expired", "All connection tries failed")
+                if not any(text in str(error) for text in passing) or time.monotonic() > deadline:
+                    raise
+                print(f"repeated: {statement}: {error}", file=sys.stderr)
+                time.sleep(0.1)
+
+    def show(self, what: str, query: str) -> None:
+        print(f"{what}: {self.run(query)}".replace("\t", " ").replace("\n", ", "))
+
+    def wait_for(self, query: str, expected: int) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while (found := self.run(query)) != str(expected):
+            assert time.monotonic() < deadline, f"{query}: {found}, not {expected}"
+            time.sleep(0.05)
+
+
+def mark(moment: str, load: str) -> None:
+    print(f"@{moment} {load}", flush=True)
+    sys.stdin.readline()
+
+
+def keeper_map(house: ClickHouse) -> None:
+    summary = "SELECT count(), sum(key), sum(value) FROM map"
+    mark("begin", "KeeperMap")
+    house.run("CREATE TABLE map (key UInt64, value UInt64) ENGINE = KeeperMap('/map') PRIMARY KEY key")
+    house.run("INSERT INTO map SELECT number, number * 2 FROM numbers(2000)")
+    house.show("inserted", summary)
+    house.show("by key", "SELECT * FROM map WHERE key IN (7, 1999, 2000) ORDER BY key")
+    mark("halfway", "KeeperMap")
+    house.run("ALTER TABLE map UPDATE value = key * 3 WHERE key % 2 = 0")
+    house.show("changed", summary)
+    house.run("DELETE FROM map WHERE key >= 500")
+    house.show("deleted", summary)
+    # DROP would list the children of each remaining row, whatever the server offers.
+    house.run("DELETE FROM map WHERE key < 500")
+    house.show("emptied", summary)
+    house.run("DROP TABLE map SYNC")
+    mark("end", "KeeperMap")
+
+
+def serial_ids(house: ClickHouse) -> None:
+    query = "SELECT min(id), max(id), uniqExact(id) FROM (SELECT generateSerialID('{}') AS id FROM numbers(100))"
+    mark("begin", "generateSerialID")
+    house.show("first ids", query.format("orders"))
+    mark("halfway", "generateSerialID")
+    house.show("next ids", query.format("orders"))
+    house.show("other ids", query.format("invoices"))
+    mark("end", "generateSerialID")
+
+
+def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
+    def upload(files: range) -> None:
+        for file in files:
+            rows = range(file * ROWS_OF_FILE, (file + 1) * ROWS_OF_FILE)
+            bucket.objects[f"{mode}/{file:02}.csv"] = "".join(f"{row}\n" for row in rows).encode()
+        # A file is done when that is recorded in ZooKeeper, which comes after its rows.
+        done = f"zookeeper_path = '/queues/{mode}' AND status = 'Processed'"
+        house.wait_for(f"SELECT count() FROM system.s3queue_metadata_cache WHERE {done}", files.stop)
+
+    mark("begin", f"S3Queue {mode}")
+    house.run(
+        f"CREATE TABLE {mode} (n UInt64) ENGINE = S3Queue('{bucket.url}/{mode}/*.csv', 'test', "
+        f"'test', 'CSV') SETTINGS mode = '{mode}', keeper_path = '/queues/{mode}', "
+        "processing_threads_num = 1, polling_min_timeout_ms = 100, polling_max_timeout_ms = 200"
+    )
+    house.run(f"CREATE TABLE {mode}_rows (n UInt64) ENGINE = Memory")
+    house.run(f"CREATE MATERIALIZED VIEW {mode}_view TO {mode}_rows AS SELECT n FROM {mode}")
+    upload(range(4))
+    mark("halfway", f"S3Queue {mode}")
+    upload(range(4, 8))
+    house.show(f"{mode} queue", f"SELECT count(), uniqExact(n), sum(n) FROM {mode}_rows")
+    house.run(f"DROP TABLE {mode}_view SYNC")
+    house.run(f"DROP TABLE {mode} SYNC")
+    mark("end", f"S3Queue {mode}")
+
+
+def main() -> None:
+    # ClickHouse repeats some failed requests for ever.
+    faulthandler.dump_traceback_later(4 * PATIENCE_SECONDS, exit=True)
+    house, bucket = ClickHouse(Path(sys.argv[1]), sys.argv[2].split(",")), Bucket()
+    keeper_map(house)
+    serial_ids(house)
+    queue(house, bucket, "unordered")
+    queue(house, bucket, "ordered")
+    house.connection.close()
+
+
+if __name__ == "__main__":
+    main()
