@@ -439,23 +439,18 @@ impl DiskFile for RealFile {
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        match rustix::fs::seek(&self.0, rustix::fs::SeekFrom::Data(offset)) {
-            Ok(data) => Ok(Some(data)),
-            Err(Errno::NXIO) => Ok(None),
-            // The file system does not tell where holes are, so everything is read.
-            Err(_) => Ok(Some(offset)),
-        }
+        Ok(oxkeeper_kernel::files::next_data(&self.0, offset))
     }
 
     fn evict(&self) -> io::Result<()> {
-        Ok(rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?)
+        oxkeeper_kernel::files::evict(&self.0, None)
     }
 
     fn evict_before(&self, end: u64) -> io::Result<()> {
         // No length means the whole file.
         let Some(length) = NonZeroU64::new(end) else { return Ok(()) };
         // Advice that is refused costs only speed.
-        let _ = rustix::fs::fadvise(&self.0, 0, Some(length), rustix::fs::Advice::DontNeed);
+        let _ = oxkeeper_kernel::files::evict(&self.0, Some(length));
         Ok(())
     }
 }

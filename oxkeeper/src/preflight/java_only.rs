@@ -6,6 +6,7 @@ use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS};
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::value::Kind;
 use oxkeeper_java_text::properties;
+use oxkeeper_kernel::process::{self, Process};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -54,7 +55,7 @@ pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
         let words = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
         Some(Source { origin: file.display().to_string(), words })
     }));
-    sources.extend(of_running_servers(Path::new("/proc"), zoo_cfg));
+    sources.extend(of_running_servers(process::all(), zoo_cfg));
     judge(&sources)
 }
 
@@ -163,23 +164,19 @@ fn words_of_script(text: &str) -> Vec<String> {
 
 /// Returns the command lines of the JVMs that run with this zoo.cfg. They also show what a unit of
 /// systemd or a script of the user's own has added.
-fn of_running_servers(processes: &Path, zoo_cfg: &Path) -> Vec<Source> {
+fn of_running_servers(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Vec<Source> {
     let Ok(zoo_cfg) = fs::canonicalize(zoo_cfg) else { return Vec::new() };
-    let of_process = |process: fs::DirEntry| {
-        let id: u32 = process.file_name().to_str()?.parse().ok()?;
-        let line = fs::read(process.path().join("cmdline")).ok()?;
-        let line = String::from_utf8_lossy(&line);
-        let mut words: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+    let of_process = |Process { id, mut words, directory }| {
         let [program, .., main, file] = words.as_slice() else { return None };
         if !Path::new(program).ends_with("java")
-            || fs::canonicalize(process.path().join("cwd").join(file)).ok()? != zoo_cfg
+            || fs::canonicalize(directory.join(file)).ok()? != zoo_cfg
         {
             return None;
         }
         words.push(format!("ZOOMAIN={main}"));
         Some(Source { origin: format!("the running server (process {id})"), words })
     };
-    fs::read_dir(processes).into_iter().flatten().flatten().filter_map(of_process).collect()
+    processes.filter_map(of_process).collect()
 }
 
 #[cfg(test)]
@@ -236,25 +233,24 @@ mod tests {
     #[test]
     fn only_the_jvm_with_this_configuration_counts() {
         let directory = tempfile::tempdir().unwrap();
-        let (processes, zoo_cfg) =
-            (directory.path().join("proc"), directory.path().join("zoo.cfg"));
+        let zoo_cfg = directory.path().join("zoo.cfg");
         for name in ["zoo.cfg", "other.cfg"] {
             fs::write(directory.path().join(name), "").unwrap();
         }
-        for (id, line) in [
-            ("7", "/usr/bin/java -javaagent:/ours.jar a.Main zoo.cfg "),
-            ("8", "java -javaagent:/theirs.jar a.Other other.cfg "),
-            ("9", "vi -javaagent:/none.jar -R zoo.cfg "),
-        ] {
-            let process = processes.join(id);
-            fs::create_dir_all(&process).unwrap();
-            fs::write(process.join("cmdline"), line.replace(' ', "\0")).unwrap();
-            std::os::unix::fs::symlink(directory.path(), process.join("cwd")).unwrap();
-        }
+        let processes = [
+            (7, "/usr/bin/java -javaagent:/ours.jar a.Main zoo.cfg"),
+            (8, "java -javaagent:/theirs.jar a.Other other.cfg"),
+            (9, "vi -javaagent:/none.jar -R zoo.cfg"),
+        ]
+        .map(|(id, line)| Process {
+            id,
+            words: line.split(' ').map(str::to_owned).collect(),
+            directory: directory.path().to_owned(),
+        });
         let expected = [
             format!("the running server (process 7): -javaagent:/ours.jar is dropped: {NO_AGENT}"),
             format!("the running server (process 7): ZOOMAIN=a.Main is dropped: {NO_CLASS}"),
         ];
-        assert_eq!(judge(&of_running_servers(&processes, &zoo_cfg)), expected);
+        assert_eq!(judge(&of_running_servers(processes.into_iter(), &zoo_cfg)), expected);
     }
 }

@@ -4,8 +4,9 @@
 //! prints for unset properties, too. Scripts compute used = total - free memory: total and max are
 //! the memory that the process may use, and free is that without the resident set.
 
+use oxkeeper_kernel::{process, resources};
+use std::ffi::CStr;
 use std::fs;
-use std::path::Path;
 
 /// ZooKeeper's text for a property without a value.
 const ABSENT: &str = "<NA>";
@@ -27,16 +28,9 @@ pub fn gather(version: &str) -> Vec<(&'static str, String)> {
         ("java.library.path", absent()),
         ("java.io.tmpdir", std::env::temp_dir().display().to_string()),
         ("java.compiler", absent()),
-        (
-            "os.name",
-            if cfg!(target_os = "linux") {
-                "Linux".to_owned()
-            } else {
-                std::env::consts::OS.to_owned()
-            },
-        ),
+        ("os.name", oxkeeper_java_text::system::property("os.name").unwrap_or_else(absent)),
         ("os.arch", java_architecture(std::env::consts::ARCH).to_owned()),
-        ("os.version", line("/proc/sys/kernel/osrelease").unwrap_or_else(absent)),
+        ("os.version", text(rustix::system::uname().release()).unwrap_or_else(absent)),
         ("user.name", user.name.unwrap_or_else(absent)),
         ("user.home", user.home.unwrap_or_else(absent)),
         ("user.dir", directory.unwrap_or_else(|_| absent())),
@@ -46,9 +40,8 @@ pub fn gather(version: &str) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn line(path: &str) -> Option<String> {
-    let text = fs::read_to_string(path).ok()?;
-    text.lines().next().map(|line| line.trim().to_owned()).filter(|line| !line.is_empty())
+fn text(name: &CStr) -> Option<String> {
+    Some(name.to_str().ok()?.trim().to_owned()).filter(|name| !name.is_empty())
 }
 
 /// Returns Java's name for an architecture.
@@ -64,7 +57,7 @@ fn java_architecture(rust: &str) -> &str {
 /// Returns the full name of this machine, as far as `/etc/hosts` knows it.
 #[must_use]
 pub fn host_name() -> Option<String> {
-    let name = line("/proc/sys/kernel/hostname")?;
+    let name = text(rustix::system::uname().nodename())?;
     let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
     Some(canonical(&name, &hosts).to_owned())
 }
@@ -95,15 +88,10 @@ struct User {
 
 impl User {
     fn current() -> Self {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let id = status
-            .lines()
-            .find_map(|line| line.strip_prefix("Uid:"))
-            .and_then(|ids| ids.split_whitespace().nth(1));
+        let id = rustix::process::geteuid().as_raw().to_string();
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
-        let found = id.map(|id| Self::find(id, &users));
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let (name, home) = found.map_or((None, None), |user| (user.name, user.home));
+        let Self { name, home } = Self::find(&id, &users);
         Self { name: name.or_else(|| variable("USER")), home: home.or_else(|| variable("HOME")) }
     }
 
@@ -126,24 +114,12 @@ struct Memory {
 
 impl Memory {
     fn current() -> Self {
-        let machine_mb =
-            kilobytes(&fs::read_to_string("/proc/meminfo").unwrap_or_default(), "MemTotal:") / 1024;
-        let resident_mb =
-            kilobytes(&fs::read_to_string("/proc/self/status").unwrap_or_default(), "VmRSS:")
-                / 1024;
-        let limit_mb = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-            .iter()
-            .filter(|path| Path::new(path).exists())
-            .find_map(|path| line(path)?.parse::<u64>().ok())
-            .map_or(u64::MAX, |bytes| bytes / (1024 * 1024));
-        Self { allowed_mb: machine_mb.min(limit_mb), resident_mb }
+        let megabytes = |bytes: Option<u64>| bytes.unwrap_or(0) >> 20;
+        Self {
+            allowed_mb: megabytes(resources::allowed_memory_bytes()),
+            resident_mb: megabytes(process::resident_bytes()),
+        }
     }
-}
-
-/// Returns the number behind a key in the format of `/proc/meminfo`, else 0.
-fn kilobytes(text: &str, key: &str) -> u64 {
-    let value = text.lines().find_map(|line| line.strip_prefix(key));
-    value.and_then(|value| value.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -175,12 +151,6 @@ mod tests {
             (Some("zookeeper"), Some("/var/lib/zookeeper"))
         );
         assert!(User::find("7", users).name.is_none());
-    }
-
-    #[test]
-    fn memory_is_read_in_kilobytes() {
-        assert_eq!(kilobytes("MemTotal:       16303812 kB\nMemFree: 5 kB\n", "MemFree:"), 5);
-        assert_eq!(kilobytes("", "MemTotal:"), 0);
     }
 
     #[test]

@@ -418,49 +418,39 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
 }
 
 /// Returns what Prometheus' own collector shows of a process: processor time, start, files, memory.
-/// Empty without `/proc`.
+/// What the system does not tell is left out.
 #[must_use]
 pub fn process() -> Vec<Family> {
-    let read = |name: &str| std::fs::read_to_string(format!("/proc/{name}")).ok();
+    use oxkeeper_kernel::{process, resources};
     let mut families = Vec::new();
     let mut add = |name: &str, kind: &'static str, help: &str, value: Option<f64>| {
         if let Some(value) = value {
             families.push(Family::new(name, kind, help).plain(value));
         }
     };
-    let ticks = rustix::param::clock_ticks_per_second() as f64;
-    let stat = read("self/stat");
-    // The second field is a name in parentheses, which may contain blanks.
-    let fields: Vec<&str> = stat
-        .as_deref()
-        .and_then(|stat| stat.rsplit_once(')'))
-        .map_or(Vec::new(), |(_, rest)| rest.split_whitespace().collect());
-    let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
-    let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
+    let cpu = Some(process::processor_time().as_millis() as f64 / 1000.0);
     add(
         "process_cpu_seconds_total",
         "counter",
         "Total user and system CPU time spent in seconds.",
         cpu,
     );
-    let boot = read("stat").and_then(|stat| {
-        stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok())
-    });
-    let start = boot.zip(field(22)).map(|(boot, start)| boot + start / ticks);
+    let start = process::start_time().map(|time| time.as_millis() as f64 / 1000.0);
     add(
         "process_start_time_seconds",
         "gauge",
         "Start time of the process since unix epoch in seconds.",
         start,
     );
-    let open = std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
+    let open = resources::open_descriptors().map(|files| files as f64);
     add("process_open_fds", "gauge", "Number of open file descriptors.", open);
     let most = rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
         .map(|files| files as f64);
     add("process_max_fds", "gauge", "Maximum number of open file descriptors.", most);
-    add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", field(23));
-    let resident = field(24).map(|pages| pages * rustix::param::page_size() as f64);
+    let all = process::virtual_bytes().map(|bytes| bytes as f64);
+    add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", all);
+    let resident = process::resident_bytes().map(|bytes| bytes as f64);
     add("process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", resident);
     families
 }
