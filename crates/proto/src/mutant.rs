@@ -134,6 +134,12 @@ pub enum Mutant {
     WaitsWithoutProspect,
     /// A request is handed on to one leader after the other.
     HandedOnAgain,
+    /// A reload does not wait for the answers to requests in flight.
+    ReloadedInFlight,
+    /// Watches are lost in a reload.
+    WatchesNotCarried,
+    /// A reloaded member counts its lease from its new start.
+    LeaseBegunAnew,
     /// A connection that has resumed a session sends the leader its own xids, which the connection
     /// before it may use, too.
     XidsShared,
@@ -191,6 +197,9 @@ impl Mutant {
         (Self::LeadsWithoutLinks, "silence-is-noticed, closed links"),
         (Self::WaitsWithoutProspect, "waiting-can-pay"),
         (Self::HandedOnAgain, "handed-on-once"),
+        (Self::ReloadedInFlight, "stopped-quiet"),
+        (Self::WatchesNotCarried, "resumed-exactly"),
+        (Self::LeaseBegunAnew, "told-before-expiry, over a reload"),
     ];
 
     /// Those that members with files of another history show, which the simulator seldom makes:

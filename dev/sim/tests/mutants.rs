@@ -41,7 +41,16 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
 /// The world in which a bug is looked for.
 fn world(bug: Mutant, seed: u64) -> Cluster {
     let kills_snapshot_senders = matches!(bug, Mutant::SnapKeptInMemory);
-    Cluster::of(Scenario { faults: faults(bug), kills_snapshot_senders, ..Scenario::new(seed) })
+    let reloads = matches!(
+        bug,
+        Mutant::ReloadedInFlight | Mutant::WatchesNotCarried | Mutant::LeaseBegunAnew
+    );
+    Cluster::of(Scenario {
+        faults: faults(bug),
+        kills_snapshot_senders,
+        reloads,
+        ..Scenario::new(seed)
+    })
 }
 
 /// How many seeds from here on it takes, and what the last one violates. A seed that also fails

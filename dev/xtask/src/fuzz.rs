@@ -29,6 +29,7 @@ const TARGETS: &[(&str, u32, &[&str])] = &[
         ],
     ),
     ("session_notes", 2048, &[]),
+    ("reload_state", 2048, &["crates/replica/tests/vectors"]),
     ("config", 4096, &["compat-tests/vectors/config"]),
     ("java_string", 64, &[]),
     ("election", 4096, &["crates/zab/tests/vectors"]),

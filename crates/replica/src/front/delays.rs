@@ -47,7 +47,7 @@ pub(super) struct Delays {
     /// The version of the rules and the number of identities for which `own` was found.
     own_for: (u64, usize),
     /// The delayed frames, each with the time of its arrival.
-    frames: VecDeque<(Box<[u8]>, u64)>,
+    pub frames: VecDeque<(Box<[u8]>, u64)>,
     bytes: usize,
     /// When the first frame may go on; `None` if it has not taken its tokens yet.
     due_ms: Option<u64>,
@@ -181,6 +181,7 @@ impl Front {
         connection.delays.as_ref().is_some_and(|delays| delays.is_runnable())
             && connection.stage == Stage::Open
             && !connection.is_paused
+            && !self.is_quiescing
     }
 
     fn delays(&mut self, slot: u32) -> &mut Delays {
