@@ -49,6 +49,8 @@ pub struct Request {
     pub notices: Vec<Notice>,
     /// The protection that other variables ask for.
     pub wishes: Vec<Wish>,
+    /// The content of the zoo.cfg in `source`, if a reload has read it already.
+    pub content: Option<Vec<u8>>,
 }
 
 impl Request {

@@ -66,7 +66,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
     match &request.source {
         Source::Defaults => loader.add_defaults(),
         Source::File(path) => {
-            initial_config = Some(Secret(loader.add_file(path)?));
+            initial_config = Some(Secret(loader.add_file(path, request.content.as_deref())?));
             config_file = Some(path.clone());
         }
         Source::Words(words) => loader.add_words(words)?,

@@ -10,7 +10,7 @@ pub mod limits;
 mod loopback;
 pub mod metrics_server;
 pub mod on_call;
-mod ports;
+pub mod ports;
 mod slices;
 mod views;
 

@@ -62,7 +62,7 @@ impl Outline {
     pub fn read(file: &Path) -> Result<Self, ConfigError> {
         let mut loader = Loader { file: file.to_owned(), ..Loader::default() };
         // With settings, the error is one of the dynamic file, which is read last.
-        if let Err(error) = loader.add_file(file)
+        if let Err(error) = loader.add_file(file, None)
             && loader.settings.is_empty()
         {
             let verbatim = [file.display().to_string()];

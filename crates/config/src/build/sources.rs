@@ -130,15 +130,19 @@ impl Loader {
         );
     }
 
-    /// Reads a zoo.cfg. Returns its text with masked secrets.
-    pub(super) fn add_file(&mut self, path: &Path) -> Result<String, ConfigError> {
+    /// Reads a zoo.cfg, unless its content is known. Returns its text with masked secrets.
+    pub(super) fn add_file(
+        &mut self,
+        path: &Path,
+        content: Option<&[u8]>,
+    ) -> Result<String, ConfigError> {
         if path.is_relative() && !path.starts_with(".") {
             self.info(format!(
                 "{} is a relative path; ./ in front says that it is meant",
                 path.display()
             ));
         }
-        let (bytes, entries) = read_properties(path)?;
+        let (bytes, entries) = read_properties(path, content)?;
         self.warn_of_mark(path, &entries);
         let mut last: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
         for entry in &entries {
@@ -247,7 +251,7 @@ impl Loader {
     /// Reads the dynamic configuration, which may contain `server.N`, `group.N` and `weight.N`
     /// only.
     fn add_dynamic_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let (_, entries) = read_properties(path)?;
+        let (_, entries) = read_properties(path, None)?;
         self.warn_of_mark(path, &entries);
         if entries.is_empty() {
             self.warn(format!(
@@ -278,7 +282,7 @@ impl Loader {
         if !path.exists() {
             return;
         }
-        match read_properties(&path) {
+        match read_properties(&path, None) {
             Ok((_, entries)) => {
                 let pairs = entries.iter().map(|entry| (trim(&entry.key), trim(&entry.value)));
                 match Config::from_entries(pairs) {
@@ -319,9 +323,13 @@ pub(crate) fn is_quorum_key(key: &str) -> bool {
 }
 
 /// Returns the bytes and the entries of a file.
-fn read_properties(path: &Path) -> Result<(Vec<u8>, Vec<properties::Entry>), ConfigError> {
+fn read_properties(
+    path: &Path,
+    content: Option<&[u8]>,
+) -> Result<(Vec<u8>, Vec<properties::Entry>), ConfigError> {
     let refuse = |message: String| ConfigError { exit_code: EXIT_INVALID_INVOCATION, message };
-    let bytes = std::fs::read(path)
+    let bytes = content
+        .map_or_else(|| std::fs::read(path), |content| Ok(content.to_vec()))
         .map_err(|error| refuse(format!("{} cannot be read: {error}", path.display())))?;
     if properties::is_utf16(&bytes) {
         return Err(refuse(format!(

@@ -31,6 +31,8 @@ struct Waiting {
     lines: Vec<u8>,
     /// The writer's thread sleeps in [`Queue::take`].
     is_awaited: bool,
+    /// Somebody waits for [`Queue::is_written`].
+    is_hurried: bool,
     is_closed: bool,
 }
 
@@ -51,7 +53,7 @@ impl Queue {
     pub fn take(&self) -> Option<Vec<u8>> {
         let mut waiting = self.lock();
         while waiting.lines.is_empty() && !waiting.is_closed {
-            waiting.is_awaited = true;
+            (waiting.is_awaited, waiting.is_hurried) = (true, false);
             waiting = self.filled.wait(waiting).unwrap_or_else(PoisonError::into_inner);
         }
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
@@ -59,7 +61,16 @@ impl Queue {
 
     /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
     pub fn pause(&self, time: std::time::Duration) {
-        drop(self.filled.wait_timeout_while(self.lock(), time, |waiting| !waiting.is_closed));
+        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_hurried;
+        drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
+    }
+
+    /// Returns whether the writer has dealt with all notes. If not, it makes no pause until then.
+    pub fn is_written(&self) -> bool {
+        let mut waiting = self.lock();
+        waiting.is_hurried = !waiting.is_awaited;
+        self.filled.notify_one();
+        waiting.is_awaited
     }
 
     /// Ends [`Queue::take`] and [`Queue::pause`].
