@@ -43,6 +43,11 @@ impl Clients {
         self.attached.get(&session).map(|attached| attached.since)
     }
 
+    /// Returns the timeout of the session's connection, milliseconds.
+    pub fn timeout_ms(&self, session: SessionId) -> Option<i32> {
+        self.attached.get(&session).map(|attached| attached.timeout_ms)
+    }
+
     /// Returns all sessions with a connection, and its timeout in milliseconds.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))

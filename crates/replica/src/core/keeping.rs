@@ -72,6 +72,8 @@ pub(super) struct Keeping {
     /// The clients come from the process before a reload, and this one has not served yet. They
     /// are kept whatever `limit_ms` says, and none of their requests was in flight.
     is_reloaded: bool,
+    /// The leader takes the kept sessions for those of a link that is gone ([`Core::claim`]).
+    must_claim: bool,
 }
 
 impl Keeping {
@@ -445,6 +447,7 @@ impl Core {
         // here when the answer comes never will be.
         let is_same_leader =
             self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
+        self.keeping.must_claim = is_same_leader && !self.zab.settles_by_sync();
         if is_same_leader && self.zab.settles_by_sync() && !self.is_settled() {
             self.role = Role::Returning;
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
@@ -605,7 +608,9 @@ impl Core {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
-        self.clients.unproven.remove(&session);
+        if self.clients.unproven.remove(&session) && self.keeping.must_claim {
+            self.claim(session);
+        }
         // `owner-follows`: a new leader knows no owner until a session's first write.
         if matches!(self.role, Role::Leading)
             && self.sessions.get(session).is_some_and(|session| session.owner.is_none())
