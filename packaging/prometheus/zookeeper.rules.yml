@@ -1,5 +1,5 @@
 # Alerts for servers of ZooKeeper's kind, by the names of its Prometheus provider; those with oxkeeper_* need Oxkeeper.
-# The scrape job is to be named zookeeper. compat-tests/vectors/alerts.test.yml fires each alert.
+# The scrape job is to be named zookeeper, and the label ensemble tells several apart. compat-tests/vectors/alerts.test.yml fires each alert.
 groups:
   - name: zookeeper
     rules:
@@ -18,7 +18,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "The disk of {{ $labels.instance }} has no room for the transaction log" }
       - alert: ZooKeeperNoLeader
-        expr: count(up{job="zookeeper"} == 1) > 1 and on() absent(leader_uptime{job="zookeeper"})
+        expr: count by (namespace, ensemble) (up{job="zookeeper"} == 1) > 1 unless on(namespace, ensemble) leader_uptime{job="zookeeper"}
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "No server says that it leads" }

@@ -13,6 +13,7 @@ mod operator;
 mod outline;
 mod paths;
 mod protection;
+mod recorded_members;
 mod security;
 mod sources;
 mod values;
@@ -180,7 +181,11 @@ impl Loader {
             (Some(_), Some(data_dir)) => self.read_my_id(data_dir),
             _ => None,
         };
+        let listed = members.clone().filter(|_| self.get(rows::AUTO_RECONFIG));
         let members = match (members, &config_file, &data_dir, my_id) {
+            (Some(files), _, Some(data_dir), Some(my_id)) if listed.is_some() => {
+                Some(self.recorded_members(files, Sid(my_id), data_dir))
+            }
             (Some(files), Some(config_file), Some(data_dir), Some(my_id))
                 if self.get(rows::RECONFIG_ENABLED) =>
             {
@@ -189,7 +194,8 @@ impl Loader {
             (members, ..) => members,
         };
         let is_distributed = members.as_ref().is_some_and(|members| self.is_distributed(members));
-        let own = members.as_ref().and_then(|members| members.members.get(&Sid(my_id?)));
+        let own = listed.as_ref().or(members.as_ref());
+        let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own, my_id);
         let secure_client_address = self.secure_client_address();
         let has_no_port = client_port.is_none()
@@ -212,10 +218,11 @@ impl Loader {
             self.problems.push(format!("{}: {contradiction}", self.file.display()));
         }
         let takes_clients = client_port.is_some();
+        config.reconfig_enabled |= listed.is_some();
         config.ensemble = members
             .filter(|_| is_distributed)
             .and_then(|members| self.ensemble(members, my_id, member))
-            .map(|ensemble| EnsembleConfig { takes_clients, ..ensemble });
+            .map(|ensemble| EnsembleConfig { takes_clients, listed, ..ensemble });
         self.limits(&mut config);
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();

@@ -221,12 +221,13 @@ impl ServerConfig {
     /// runs.
     pub fn dynamic_files(&self) -> Option<DynamicFiles> {
         let ensemble = self.ensemble.as_ref().filter(|_| self.reconfig_enabled)?;
-        Some(DynamicFiles::new(
+        let files = DynamicFiles::new(
             self.config_file.clone()?,
             self.snap_dir(),
             ensemble.my_id,
             ensemble.known(),
-        ))
+        );
+        Some(if ensemble.listed.is_some() { files.copy_only() } else { files })
     }
 
     /// Returns how snapshots are compressed.

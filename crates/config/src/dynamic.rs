@@ -26,6 +26,7 @@ pub struct DynamicFiles {
     files_beside: DynamicConfigFiles,
     copy_file: PathBuf,
     copy: ConfigCopy,
+    is_copy_only: bool,
 }
 
 impl DynamicFiles {
@@ -36,8 +37,8 @@ impl DynamicFiles {
     pub fn new(config_file: PathBuf, snap_dir: PathBuf, me: Sid, known: KnownConfigs) -> Self {
         let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
         let (files_beside, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
-        let mut files =
-            Self { config_file, files_beside, copy_file: snap_dir.join(ConfigCopy::NAME), copy };
+        let copy_file = snap_dir.join(ConfigCopy::NAME);
+        let mut files = Self { config_file, files_beside, copy_file, copy, is_copy_only: false };
         if let Err(failure) = files.forget_unfinished() {
             warn!("What an earlier run did not finish beside zoo.cfg cannot be removed: {failure}");
         }
@@ -55,6 +56,11 @@ impl DynamicFiles {
         files
     }
 
+    /// Leaves zoo.cfg and the files beside it as they are from now on.
+    pub(crate) fn copy_only(self) -> Self {
+        Self { is_copy_only: true, ..self }
+    }
+
     /// Stores a proposed configuration. If it is the active one, an earlier proposal is deleted.
     ///
     /// # Errors
@@ -62,6 +68,9 @@ impl DynamicFiles {
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
+        if self.is_copy_only {
+            return copied;
+        }
         let step = self.files_beside.propose(config);
         self.either(copied, self.carry_out(step))
     }
@@ -73,6 +82,9 @@ impl DynamicFiles {
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
+        if self.is_copy_only {
+            return copied;
+        }
         let written = self.activate_beside(config);
         self.either(copied, written)
     }

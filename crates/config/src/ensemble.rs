@@ -29,6 +29,8 @@ pub struct EnsembleConfig {
     /// Whether there is a port for clients. Without clientPort and without one on its own line a
     /// member has none, and `ServerConfig::client_port` has no meaning.
     pub takes_clients: bool,
+    /// With `oxkeeper.autoReconfig`, the members in zoo.cfg.
+    pub listed: Option<Config>,
     /// The options that only members have.
     pub options: MemberOptions,
 }

@@ -13,6 +13,7 @@
 //! | [`ensemble`], `operator` | the options of members, and those for operators |
 //! | `secrets` | what is shown as `***` |
 //! | [`dynamic`] | members that may change while the server runs |
+//! | [`auto_reconfig`] | the files of members that change the configuration by themselves |
 //! | [`four_letter`] | the four-letter words and their whitelist |
 //! | [`environment`] | files of variables that scripts source |
 //! | [`rate_limits`] | the file of rate limits |
@@ -24,6 +25,7 @@
 #![forbid(unsafe_code)]
 
 pub mod args;
+pub mod auto_reconfig;
 mod build;
 mod components;
 pub mod dynamic;

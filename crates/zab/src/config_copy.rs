@@ -161,6 +161,13 @@ impl ConfigCopy {
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
+    /// Lets this copy count in place of any files that have a member in common with it.
+    pub fn outrank(&mut self, files: &Config) {
+        if self.reached.shares_a_member(files) {
+            self.supersede(checksum_of(&files.to_text()));
+        }
+    }
+
     fn supersede(&mut self, files: u64) {
         self.superseded.retain(|sum| *sum != files);
         self.superseded.push(files);

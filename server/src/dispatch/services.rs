@@ -41,6 +41,8 @@ pub struct Services {
     pub client_port: AtomicU16,
     /// The port for clients that takes TLS alone, if there is one.
     pub secure_client_port: Option<u16>,
+    /// With `oxkeeper.autoReconfig`: the reconfiguration that follows a start is still to be made.
+    pub is_arriving: AtomicBool,
     /// TLS handshakes of clients that are under way.
     pub tls_handshakes: Arc<AtomicUsize>,
     /// Whether the service manager knows that the server is ready. What the server shows of its
@@ -76,6 +78,7 @@ impl Services {
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
             secure_client_port: None,
+            is_arriving: AtomicBool::new(false),
             tls_handshakes: Arc::default(),
             is_announced: AtomicBool::new(false),
             serving_since_ms: AtomicU64::new(now_ms),

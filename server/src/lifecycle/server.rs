@@ -20,6 +20,7 @@ use crate::lifecycle::reload::{End, Heritage, Load, Orders, Reloader, Running, S
 use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
 use crate::operator::admin::{AdminServer, Attached};
+use crate::operator::membership::Membership;
 use crate::operator::metrics_server::MetricsServer;
 use crate::operator::on_call::OnCall;
 use crate::operator::ports::Sockets;
@@ -382,6 +383,7 @@ impl Opened {
         let restore = Arc::new(RestoreRequest::new(orders.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
         let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        let membership = Membership::start(&mut threads, &dispatcher, &tasks)?;
         operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
         if taken.is_some() {
             // The fronts have to know what is served before they read what was carried over.
@@ -407,7 +409,7 @@ impl Opened {
         let http_ports = operators.sockets.clone();
         let running =
             Running { dispatcher, tasks, reactors, on_call, http_ports, locks, book, speed };
-        Ok(Server { running, taken, threads, orders, restore, notifier })
+        Ok(Server { running, taken, threads, orders, restore, notifier, membership })
     }
 }
 
@@ -420,6 +422,7 @@ struct Server {
     orders: Orders,
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
+    membership: Option<Membership>,
 }
 
 /// What the next server takes over from one that a restored snapshot has replaced.
@@ -446,13 +449,15 @@ impl Server {
 
     /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
     fn stop(self, end: End, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
-        let Self { running: Running { dispatcher, .. }, threads, restore, notifier, .. } = self;
+        let Self { running, threads, restore, notifier, membership, .. } = self;
+        let dispatcher = { running }.dispatcher;
         let services = &dispatcher.services;
         let notifier = match end {
             End::Signal(signal) => {
                 drop(notifier);
                 info!("Signal {signal} received: shutting down");
                 services.audit.iter().for_each(|audit| audit.stopping());
+                membership.iter().for_each(Membership::before_stop);
                 hand_over::before_stop(&dispatcher);
                 None
             }

@@ -398,7 +398,10 @@ impl Handler for AdminServer {
         let attached = self.attached();
         match path {
             "/livez" => liveness(attached.as_deref()),
-            "/readyz" => probe(&health_of(attached.as_deref(), request), false),
+            "/readyz" => super::membership::readiness(
+                probe(&health_of(attached.as_deref(), request), false),
+                attached.as_deref().map(|attached| &*attached.dispatcher),
+            ),
             "/quorumz" => probe(&health_of(attached.as_deref(), request), true),
             "/api/health" => json(200, health_of(attached.as_deref(), request).json()),
             "/metrics" => metrics(attached.as_deref(), request),

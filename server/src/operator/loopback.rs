@@ -9,8 +9,8 @@ use oxkeeper_auth::Identity;
 use oxkeeper_net::{ConnectionLimits, mio};
 use oxkeeper_proto::acl::{self, AclList};
 use oxkeeper_proto::records::{
-    ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReplyHeader, RequestHeader,
-    SetDataRequest,
+    ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReconfigRequest, ReplyHeader,
+    RequestHeader, SetDataRequest,
 };
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, SessionId};
 use std::io::{self, Read, Write};
@@ -32,6 +32,8 @@ pub enum Change<'a> {
     Set { data: &'a [u8], version: i32 },
     /// Deletes it if the version matches.
     Delete { version: i32 },
+    /// Replaces the members of the ensemble if the version of the configuration matches.
+    Members { lines: &'a str, version: i64 },
 }
 
 /// Why a change was not carried out.
@@ -74,6 +76,15 @@ pub fn change(
         Change::Delete { version } => {
             let record = DeleteRequest { path, version: *version };
             request(&mut stream, 1, OpCode::DELETE, |out| record.write(out))
+        }
+        Change::Members { lines, version } => {
+            let record = ReconfigRequest {
+                joining_servers: None,
+                leaving_servers: None,
+                new_members: Some((*lines).into()),
+                cur_config_id: *version,
+            };
+            request(&mut stream, 1, OpCode::RECONFIG, |out| record.write(out))
         }
     };
     if !matches!(outcome, Err(ChangeError::Unreachable(_))) {

@@ -8,6 +8,7 @@ pub mod health;
 mod https;
 pub mod limits;
 mod loopback;
+pub mod membership;
 pub mod metrics_server;
 pub mod on_call;
 pub mod ports;

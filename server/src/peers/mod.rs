@@ -358,7 +358,8 @@ impl Peers {
 
     /// Moves the port for clients to where the configuration has it. Open connections stay.
     fn move_client_port(&mut self) {
-        let own = self.ensemble.config.members.get(&self.ensemble.my_id);
+        let config = self.ensemble.listed.as_ref().unwrap_or(&self.ensemble.config);
+        let own = config.members.get(&self.ensemble.my_id);
         let Some(client) = own.and_then(|own| own.client.clone()) else { return };
         let host = self.host.clone();
         // A name server may take long.

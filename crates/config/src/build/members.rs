@@ -231,6 +231,7 @@ impl Loader {
             dynamic_config_file: self.dynamic_file.clone(),
             is_observer,
             takes_clients: true,
+            listed: None,
             options: MemberOptions {
                 init_limit,
                 sync_limit,

@@ -78,6 +78,15 @@ options! {
         status: Supported(Set(|c, v| c.reconfig_enabled = v.bool())),
     }
 
+    /// Members reconfigure the ensemble by themselves when they start and stop, so that the voters
+    /// follow the `server.N` lines of the members that started last. Each member after the third
+    /// leaves the ensemble while it is stopped. This implies `reconfigEnabled`, and zoo.cfg is
+    /// never rewritten. The chart for Kubernetes sets it. (Oxkeeper only.)
+    "oxkeeper.autoReconfig" as AUTO_RECONFIG: bool => {
+        place: File, kind: StrictBool, default: "false",
+        status: EnsembleOnly(ByKey),
+    }
+
     /// How many snapshots a purge retains. A value below 3 is raised to 3 with a warning.
     "autopurge.snapRetainCount" as SNAP_RETAIN_COUNT: i64 => {
         place: File, kind: ANY_INT, default: "3", unit: "snapshots",

@@ -124,6 +124,7 @@ impl Leading {
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
         let can_lead = move |l: &&Learner| {
             understands(l)
+                && shared.quorum.is_voter(l.sid)
                 && shared.quorum.weight(l.sid) != 0
                 && to.is_none_or(|wanted| wanted == l.sid)
         };
