@@ -59,10 +59,35 @@ pub static KDC: Need = Need::packages(
     &["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"],
 );
 /// Builds, checks and installs our packages and images.
-pub static PACKAGING: Need = Need::packages(
-    "packaging",
-    &["busybox-static", "debootstrap", "lintian", "rpm", "shellcheck", "skopeo", "systemd"],
-);
+pub static PACKAGING: Need = Need {
+    builds_on: &[&EXAMPLES],
+    ..Need::packages(
+        "packaging",
+        &[
+            "busybox-static",
+            "debhelper",
+            "debootstrap",
+            "lintian",
+            "rpm",
+            "shellcheck",
+            "skopeo",
+            "systemd",
+        ],
+    )
+};
+/// Builds and lints the examples.
+static EXAMPLES: Need = Need {
+    builds_on: &[&COMPILERS, &GO],
+    fetch: capi::fetch_linter,
+    ..Need::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
+};
+/// Builds the static program with musl.
+pub static MUSL: Need = Need::packages("musl", &["musl-tools"]);
+/// Builds programs for arm64, and runs them.
+pub static ARM64: Need = Need {
+    fetch: || crate::processor::add_rust_target("aarch64-unknown-linux-gnu"),
+    ..Need::packages("arm64", &["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross", "qemu-user"])
+};
 /// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.6.
 pub static JAVA: Need = Need {
     fetch: fetch_reference,
@@ -172,6 +197,7 @@ pub static FOR_CI: &[&Need] = &[
     &GSSAPI,
     &KDC,
     &PACKAGING,
+    &EXAMPLES,
     &JAVA,
     &JAVA_CLIENTS,
     &KAZOO,
@@ -189,7 +215,7 @@ pub static FOR_CI: &[&Need] = &[
 ];
 
 /// What only the soak needs besides.
-static FOR_SOAK: &[&Need] = &[&KAFKA, &HBASE, &XFS, &MICROMAMBA];
+static FOR_SOAK: &[&Need] = &[&ARM64, &MUSL, &KAFKA, &HBASE, &XFS, &MICROMAMBA];
 
 /// Packages that are not needed if their program has been installed in another way.
 const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];
