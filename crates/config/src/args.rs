@@ -295,7 +295,7 @@ fn definition(word: &str, origin: &'static str) -> Option<Definition> {
 fn defined_keys(script: &str) -> Vec<&str> {
     let mut keys = Vec::new();
     for line in script.lines().map(str::trim_start) {
-        if line.starts_with('#')
+        if line.starts_with(['#', ';'])
             || line.trim_start_matches("export ").starts_with("CLIENT_JVMFLAGS=")
         {
             continue;
