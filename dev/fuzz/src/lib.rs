@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod keeper;
 mod reload_state;
 mod replies;
 mod security;
@@ -28,6 +29,7 @@ use oxkeeper_replica::apply::{Commit, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::FrontShared;
+use oxkeeper_replica::keeper::Dialect;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
@@ -248,9 +250,11 @@ pub fn java_string(bytes: &[u8]) {
 /// The input is a list of messages: a control byte, two bytes of length, and a frame. The control
 /// byte selects one of four connections, and whether the frame waits for earlier requests. The
 /// first frame of a connection follows a valid connect request, unless the control byte says that
-/// it is the connect request. Invariants: replies are whole frames, no connection gets more replies
-/// than it sent requests, and a second tree that applies the log is equal.
+/// it is the connect request. Another bit opens ClickHouse Keeper's dialect for the connection.
+/// Invariants: replies are whole frames, no connection gets more replies than it sent requests, and
+/// a second tree that applies the log is equal.
 pub fn client_frames(bytes: &[u8]) {
+    keeper::decode(bytes.get(3..).unwrap_or_default());
     let before = MEMORY.current_usage();
     let mut machine = Machine::new();
     MEMORY.reset_peak_usage();
@@ -355,7 +359,7 @@ impl Machine {
             read_only_after_ms: None,
             reports: Arc::default(),
         };
-        let core = Core::standalone(core_options, schemes.clone(), &tree, now);
+        let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         let shared = Arc::new(FrontShared::default());
         let options = FrontOptions {
             tick_ms: 500,
@@ -368,8 +372,11 @@ impl Machine {
             local_sessions: false,
             reports: Arc::default(),
         };
-        let front =
+        let mut front =
             Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
+        let dialect = Arc::new(Dialect::new(true));
+        core.speak(dialect.clone());
+        front.speak(dialect);
         Self {
             now,
             tree,
@@ -406,6 +413,10 @@ impl Machine {
                 self.frame(at, &connect);
                 self.finish_work();
             }
+        }
+        if control & keeper::READS_FLAGS != 0 {
+            self.frame(at, &keeper::request_for_flags());
+            self.finish_work();
         }
         self.frame(at, frame);
         if control & 0x80 == 0 {

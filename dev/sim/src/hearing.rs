@@ -1,6 +1,7 @@
 //! The reads of one client and the events of its watches, in an order that can be compared with the
 //! history.
 
+use crate::client::keeper::Exchange;
 use oxkeeper_proto::EventType;
 use oxkeeper_proto::records::Stat;
 use std::collections::BTreeMap;
@@ -70,6 +71,8 @@ pub struct Hearing {
     /// One-shot watches that have ended.
     pub watches: Vec<Watch>,
     pub stretches: Vec<Stretch>,
+    /// Answered requests of ClickHouse Keeper's dialect.
+    pub exchanges: Vec<Exchange>,
     open: BTreeMap<(Table, String), Watch>,
     staying: BTreeMap<(String, bool), Stretch>,
     /// The zxid of the last answer.

@@ -40,6 +40,7 @@ mod trace;
 
 pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
+pub use model::KeeperCounts;
 pub use random::Random;
 pub use shrink::{Failure, shrink};
 pub use standalone::{Faults, Report, Standalone};

@@ -376,6 +376,13 @@ impl Reactors {
         self.0.iter_mut().for_each(|reactor| reactor.front.obey(vitals.lease()));
     }
 
+    /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
+    pub fn speak(&mut self, core: &mut oxkeeper_replica::core::Core, is_enabled: bool) {
+        let dialect = Arc::new(oxkeeper_replica::keeper::Dialect::new(is_enabled));
+        self.0.iter_mut().for_each(|reactor| reactor.front.speak(dialect.clone()));
+        core.speak(dialect);
+    }
+
     /// Returns whether a front has to be drained before anything is sent.
     pub fn is_lease_due(&self, now: Now, front: usize) -> bool {
         self.0[front].front.is_lease_due(|| now.mono_ms)

@@ -12,6 +12,7 @@ use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, Stop, last_seen, show_members};
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};
@@ -56,6 +57,8 @@ pub struct MemberOptions {
     pub keep_clients_ms: u64,
     /// How long a leader may be silent; 0: as in ZooKeeper, without leases.
     pub silence_ms: u64,
+    /// Whether it speaks ClickHouse Keeper's dialect. This one differs between members.
+    pub clickhouse_enabled: bool,
     /// How much the core does at a time.
     pub slices: Slices,
 }
@@ -67,6 +70,11 @@ impl MemberOptions {
             init_limit: self.init_limit,
             sync_limit: self.sync_limit,
             silence_ms: self.silence_ms,
+            keeper_features: if self.clickhouse_enabled {
+                Features::WRITES
+            } else {
+                Features::NONE
+            },
             cache_entries: self.cache_entries,
             last_counter: self.last_counter,
             force_snapshot_sync: self.force_snapshot_sync,
@@ -248,6 +256,7 @@ impl Member {
         let mut reactors = Reactors::new(&schemes, &core_options, true, options.outstanding_limit);
         reactors.obey(peer.vitals());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
+        reactors.speak(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
         core.set_slices(options.slices);
         if let Some(state) = handed {

@@ -96,6 +96,11 @@ impl Process {
         Ok((process, start))
     }
 
+    /// Switches ClickHouse Keeper's dialect on or off.
+    pub fn speak(&mut self, is_enabled: bool) {
+        self.reactors.speak(&mut self.core, is_enabled);
+    }
+
     /// The committed tree.
     pub fn tree(&self) -> &Tree {
         &self.tree

@@ -5,6 +5,7 @@ use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::hearing::Hearing;
 use crate::machine::{Death, FRONTS, Seen, draw_slices, is_undecidable};
+use crate::model::KeeperCounts;
 use crate::oracle::Oracle;
 use crate::process::Process;
 use crate::random::Random;
@@ -71,6 +72,8 @@ pub struct Report {
     pub silences: usize,
     /// Runs that have ended with a refused start, see `is_undecidable`.
     pub undecided: usize,
+    /// The cases of ClickHouse Keeper's dialect that were compared with the model.
+    pub keeper: KeeperCounts,
 }
 
 impl std::ops::AddAssign for Report {
@@ -86,6 +89,7 @@ impl std::ops::AddAssign for Report {
         self.watches += other.watches;
         self.silences += other.silences;
         self.undecided += other.undecided;
+        self.keeper += other.keeper;
     }
 }
 
@@ -114,7 +118,7 @@ impl Standalone {
             seed,
             faults: faults.unwrap_or(drawn),
             clients: (0..CLIENTS)
-                .map(|index| Client::new(index, 1, random.bits(), false))
+                .map(|index| Client::new(index, 1, random.bits(), false).in_run(seed))
                 .collect(),
             random,
             disk: SimDisk::new(),
@@ -148,7 +152,7 @@ impl Standalone {
         self.clients.iter_mut().for_each(|client| client.hearing.ended());
         if self.report.undecided == 0 {
             let heard: Vec<&Hearing> = self.clients.iter().map(|client| &client.hearing).collect();
-            self.oracle.replay(&heard);
+            self.report.keeper = self.oracle.replay(&heard);
         }
         self.asked.check(|name| self.oracle.zxid_of(name));
         self.report.acknowledged = self.oracle.acknowledged;
@@ -232,7 +236,9 @@ impl Standalone {
         for _ in 0..MOST_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
             match Process::start(&disk, self.now, draw_slices(self.seed)) {
-                Ok((process, start)) => {
+                Ok((mut process, start)) => {
+                    let life = self.report.starts as u64;
+                    process.speak(crate::client::keeper::is_in_life(self.seed, life));
                     self.oracle.recovered(&start, process.tree());
                     self.process = Some(process);
                     self.report.starts += 1;

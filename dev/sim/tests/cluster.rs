@@ -136,6 +136,9 @@ fn whatever_goes_wrong() {
     ] {
         assert!(count >= floor, "{what}: {count}, and at least {floor} are wanted");
     }
+    for (case, count) in sum.keeper.rows() {
+        assert!(count >= 8, "{case}: {count} in ClickHouse Keeper's dialect, and 8 are wanted");
+    }
     assert!(
         sum.stuck.len() <= count as usize / 50,
         "runs that ended in the middle of a change of the ensemble: {:?}",

@@ -53,6 +53,10 @@ fn whatever_goes_wrong_nothing_acknowledged_is_lost() {
         ] {
             assert!(count >= least, "{count} of at least {least}: {all:?}");
         }
+        // The other cases need a leader.
+        for (case, count) in all.keeper.rows().filter(|(case, _)| !case.contains("leader")) {
+            assert!(count >= 40, "{case}: {count} in the dialect, and at least 40 are wanted");
+        }
     }
 }
 

@@ -229,6 +229,7 @@ impl Cluster {
                 self.hosts[sid.0 as usize - 1].member.as_ref().expect("all are there").tree(),
             );
         }
+        self.report.keeper = model.keeper;
         self.report.reads = heard.iter().map(|hearing| hearing.reads.len()).sum();
         self.report.watched =
             heard.iter().map(|hearing| hearing.watches.len() + hearing.stretches.len()).sum();

@@ -106,10 +106,12 @@ impl Cluster {
             let (now, draw) = (self.local_now(host), self.random.bits());
             let silence_ms =
                 if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
+            let clickhouse_enabled = self.hosts[host].javas_life.is_none()
+                && crate::client::keeper::is_in_life(seed, draw);
             let started = Member::start(
                 &disk,
                 sid_of(host),
-                &MemberOptions { silence_ms, ..self.options.clone() },
+                &MemberOptions { silence_ms, clickhouse_enabled, ..self.options.clone() },
                 now,
                 draw,
                 was_more,

@@ -2,6 +2,7 @@
 
 use crate::faults::FaultKind;
 use crate::member::Member;
+use crate::model::KeeperCounts;
 use std::collections::BTreeMap;
 
 /// The statistics of a run.
@@ -42,6 +43,8 @@ pub struct ClusterReport {
     /// Reads and watches that were compared with the history.
     pub reads: usize,
     pub watched: usize,
+    /// The cases of ClickHouse Keeper's dialect that were compared with the model.
+    pub keeper: KeeperCounts,
     /// Answered syncs, and connections that a client has closed because nothing came in.
     pub syncs: usize,
     pub silences: usize,
@@ -132,6 +135,7 @@ impl std::ops::AddAssign for ClusterReport {
         self.watches += other.watches;
         self.reads += other.reads;
         self.watched += other.watched;
+        self.keeper += other.keeper;
         self.syncs += other.syncs;
         self.silences += other.silences;
         self.shut_out += other.shut_out;
@@ -215,6 +219,7 @@ impl ClusterReport {
             .power_gone
             .iter()
             .map(|(moment, count)| (format!("power gone: {moment}"), *count as u64));
-        numbers.into_iter().chain(faults).chain(moments).collect()
+        let keeper = self.keeper.rows().map(|(case, n)| (format!("dialect: {case}"), n as u64));
+        numbers.into_iter().chain(keeper).chain(faults).chain(moments).collect()
     }
 }

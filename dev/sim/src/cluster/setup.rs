@@ -22,6 +22,7 @@ fn draw_options(
         read_only_after_ms: random.one_in(4).then(|| random.below(3000)),
         keep_clients_ms: 0,
         silence_ms: 700,
+        clickhouse_enabled: false,
         slices: Slices::USUAL,
     };
     if random.one_in(6) {
@@ -121,6 +122,7 @@ impl Cluster {
             FaultKind::PowerCutAt,
         ];
         let sole_voter = (0..total).find(|host| decide(&config, |sid| sid == sid_of(*host)));
+        let scenario_seed = scenario.seed;
         let mut cluster = Self {
             chance: Random::new(random.bits()),
             reloading: Random::new(scenario.seed ^ 0x0e8e_c000),
@@ -139,6 +141,7 @@ impl Cluster {
                         random.bits(),
                         options.read_only_after_ms.is_some() && index % 2 == 0,
                     )
+                    .in_run(scenario_seed)
                 })
                 .collect(),
             random,
