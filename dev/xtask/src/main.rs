@@ -15,6 +15,7 @@ mod dist;
 mod fuzz;
 mod install;
 mod jute;
+mod macos;
 mod prerequisites;
 mod process;
 mod processor;
@@ -60,6 +61,11 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[option...]: looks for known vulnerabilities of dependencies, with options of \
          cargo-audit; needs the network",
         dependencies::advisories,
+    ),
+    (
+        "macos",
+        "[option...]: runs cargo check of the program for aarch64-apple-darwin, on any machine",
+        macos::check,
     ),
     (
         "oldest-rust",

@@ -116,6 +116,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("threads", &[&JAVA], &[Alone]),
     ("tools", &[&JAVA], &[LoadGenerator, Patient]),
     ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
+    ("upgrade", &[&COMPILERS], &[Sequential]),
     ("wildcards", &[&JAVA, &NETWORK], &[]),
     ("zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
 ];

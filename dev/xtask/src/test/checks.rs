@@ -106,6 +106,9 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
                 .after(&[RELEASE_BUILD, DEBUG_BUILD]),
             Step::xtask("fuzz", &["fuzz", "--seconds", "5", "--seed", "1"]).needs(&[&COMPILERS]),
             lint("docs", &["cargo", "doc", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"),
+            Step::new("fallbacks", &["cargo", "test", "-p", "oxkeeper-kernel", "--lib"])
+                .args(&["--features", "portable", "--config", UNOPTIMISED, "--target-dir"])
+                .args(&[&lint_directory]),
             Step::xtask("oldest Rust", &["oldest-rust"]),
         ]
         .map(Step::when_idle),

@@ -89,6 +89,12 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             .env("OXKEEPER_SEEDS", "20000"),
         Step::new("simulator, ensembles", &["cargo", "run", "--release", "-p", "oxkeeper-sim"])
             .args(&["--", "--from", &seed, "--seeds", "100000"]),
+        Step::xtask("macOS", &["macos"]),
+        // A directory of its own, so that no other test gets this program.
+        Step::new("program with fallbacks", &["cargo", "test", "-p", "oxkeeper", "--test=smoke"])
+            .args(&["--features", "portable", "--config", crate::dependencies::UNOPTIMISED])
+            .args(&["--target-dir"])
+            .args(&[crate::clients::target().join("portable")]),
         Step::tests("mutants", Scope::Package, "oxkeeper-sim", Programs::File("mutants"))
             .args(&["--include-ignored", "--nocapture"])
             .env("OXKEEPER_CASES", "all"),
