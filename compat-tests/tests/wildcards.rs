@@ -48,7 +48,7 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
         assert!(!is_found(&ensemble));
     }
 
-    // The files of a server of ZooKeeper, or of an earlier version, have only the wildcard.
+    // The files of a server of ZooKeeper, or of Oxkeeper 0.1.0, have only the wildcard.
     ensemble.kill(0);
     fs::remove_file(ensemble.members[0].server.data_directory().join("version-2/oxkeeper.members"))
         .expect("the copy was written");

@@ -482,7 +482,7 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
     assert!(script("stop", 1).output.contains("STOPPED"));
 }
 
-/// ZooKeeper's script, and ours of earlier releases, keep the process id in a directory that has
+/// ZooKeeper's script, and that of Oxkeeper 0.1.0, keep the process id in a directory that has
 /// the comment in its name.
 #[test]
 fn a_server_of_an_earlier_script_is_found_and_its_data_are_served() {

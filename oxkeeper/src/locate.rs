@@ -103,7 +103,7 @@ pub fn run(file: &Path) -> Result<u8, Failure> {
     }
 }
 
-/// Returns the directory in which `zkServer.sh` of ZooKeeper, and of our earlier releases, keeps
+/// Returns the directory in which `zkServer.sh` of ZooKeeper, and of Oxkeeper 0.1.0, keeps
 /// the process id of a server: what follows the last `=` of each line that begins with `dataDir`.
 ///
 /// That is not always the data directory. But a server that one of those scripts has started is

@@ -43,7 +43,7 @@ fn the_server_and_the_tools_choose_the_directory_that_is_in_use() {
         // A script has made the longer one, and no server has run there.
         ("dataDir=@/d # c", &["d/version-2", "d # c/zookeeper_server.pid=1"], "d", "read as"),
         ("dataDir=@/d # c", &["d/myid=1", "d # c"], "d", "read as"),
-        // ZooKeeper, or an earlier release behind its script, has run in the longer one.
+        // ZooKeeper, or Oxkeeper 0.1.0 behind its script, has run in the longer one.
         ("dataDir=@/d # c", &["d", "d # c/version-2"], "d # c", "a path with # in it"),
         ("dataDir=@/d # c", &["d/version-2", "d # c/version-2"], "d # c", "/d also has the files"),
         ("dataDir=@/ä", &["ä"], "Ã¤", "/ä: the file is read as ISO-8859-1"),

@@ -133,7 +133,7 @@ pub enum Mismatch {
         written_to: PathBuf,
     },
     /// There is no log at all, and `oxkeeper.epochs` knows a transaction behind the snapshots. This
-    /// is all the evidence in a directory of an earlier release.
+    /// is all the evidence in a directory of Oxkeeper 0.1.0.
     Empty {
         /// The directory in which logs were sought.
         directory: PathBuf,
@@ -335,7 +335,7 @@ impl LogDirectory {
     }
 
     /// Returns the log with the first transaction behind a restored snapshot, if it is from before
-    /// the restore. Otherwise Java or an earlier release has continued the restored state.
+    /// the restore. Otherwise Java or Oxkeeper 0.1.0 has continued the restored state.
     fn old_log(&self, logs: &[Zxid], restored: Zxid, time_ms: i64) -> io::Result<Option<PathBuf>> {
         let directory = self.directories.logs();
         let first = logs.iter().rposition(|log| *log <= restored).unwrap_or(0);
@@ -356,7 +356,7 @@ impl LogDirectory {
         Ok(None)
     }
 
-    /// Returns whether a log was set aside with a replaced history. An earlier release does that
+    /// Returns whether a log was set aside with a replaced history. Oxkeeper 0.1.0 does that
     /// without changing the record.
     fn is_set_aside(&self, log: Zxid) -> io::Result<bool> {
         let prefix = format!("{}{}.", names::ASIDE_PREFIX, names::log_name(log));

@@ -550,7 +550,7 @@ mod tests {
         }
     }
 
-    /// Earlier versions wrote this format, and ignore a file of format 2.
+    /// Development builds before 0.1.0 wrote this format, and ignore a file of format 2.
     #[test]
     fn version_1_is_read() {
         let read = |text: &str| Record::parse(text.as_bytes());

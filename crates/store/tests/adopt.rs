@@ -162,7 +162,7 @@ fn what_another_program_has_written_since_a_crash_counts() {
     assert!(continued > 10);
 }
 
-/// What the earlier version leaves when the power goes between two of its steps.
+/// What a development build before 0.1.0 leaves when the power goes between two of its steps.
 #[test]
 fn an_adoption_of_the_earlier_version_is_finished() {
     let begins = Zxid::new(2, 7);

@@ -2,7 +2,7 @@
 //! ([`crate::Vitals`]).
 //!
 //! They travel on the election connections, where nothing long can be ahead of them, and in packets
-//! of the kind [`PacketKind::BEAT`]. To ZooKeeper and to earlier releases one looks like a
+//! of the kind [`PacketKind::BEAT`]. To ZooKeeper and to Oxkeeper 0.1.0 one looks like a
 //! notification with an unknown state, which they ignore.
 
 use crate::packet::{Packet, PacketKind};

@@ -21,7 +21,7 @@ const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it be
                     It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
 /// Begins the lines of the configuration with real hosts. They stand before the list of files,
-/// where older versions skip them.
+/// where Oxkeeper 0.1.0 skips them.
 const REACHED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";
@@ -315,7 +315,7 @@ mod tests {
         let text = copy.to_text();
         assert!(
             !text.split_once(SUPERSEDED).unwrap().1.contains(REACHED),
-            "older versions read what follows the list of files"
+            "Oxkeeper 0.1.0 reads what follows the list of files"
         );
     }
 

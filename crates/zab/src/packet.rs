@@ -307,8 +307,8 @@ impl LeaderInfo {
 /// none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// PINGs come often, and followers agree to leave the leader soon after they end. Only earlier
-    /// Oxkeeper leaders, which grant no leases, say that.
+    /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
+    /// on Oxkeeper 0.1.0, which grant no leases, say that.
     pub is_frequent: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,

@@ -9,7 +9,7 @@ use oxkeeper_proto::{ErrorCode, OpCode};
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr as _;
 
-/// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or an earlier Oxkeeper.
+/// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
 pub(super) fn send(context: &Context<'_>, question: &Value) -> Result<Option<Value>, Failure> {
     let text = question.to_string();
     if text.len() > LONGEST_BYTES {

@@ -12,8 +12,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn ask(context: &Context<'_>, question: &Value) -> Result<Value, Failure> {
-    let unable = "This server runs ZooKeeper or an earlier Oxkeeper, which cannot do that. Ask a \
-                  member that runs this Oxkeeper.";
+    let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which cannot do that. Ask a \
+                  member that runs Oxkeeper 0.2.0 or later.";
     inquiry::granted(inquiry::send(context, question)?.ok_or(Failure::refused(unable))?)
 }
 

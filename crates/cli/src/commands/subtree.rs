@@ -317,7 +317,7 @@ fn target(root: &str, node: &Node) -> String {
     }
 }
 
-/// Refuses an ACL that would lock out a user. Exports of earlier releases may have them.
+/// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
 fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
     match node.masked_id() {
         Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(

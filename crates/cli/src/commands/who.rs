@@ -148,8 +148,8 @@ fn lines(answer: &Value) -> Vec<String> {
     }
     match unlisted("watch_count", watchers) {
         None => lines.push(
-            "This server runs ZooKeeper or an earlier Oxkeeper, which tells neither addresses nor \
-             watchers. Ask a member that runs this Oxkeeper, or look for the session in `cons`."
+            "This server runs ZooKeeper or Oxkeeper 0.1.0, which tells neither addresses nor \
+             watchers. Ask a member that runs 0.2.0 or later, or look for the session in `cons`."
                 .to_owned(),
         ),
         Some(0) if watchers.is_empty() => lines.push("No watches were found.".to_owned()),

@@ -239,7 +239,7 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
         if !unanswered.contains(&four) {
             match word(name, four) {
                 Ok(text) if text.starts_with(&format!("{four} is not executed because")) => {}
-                // An earlier Oxkeeper closes the connection.
+                // Oxkeeper 0.1.0 closes the connection.
                 Ok(text) if four == "clts" && text.is_empty() => {}
                 Err(error) if four == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
                 text => {

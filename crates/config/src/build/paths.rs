@@ -64,8 +64,8 @@ impl Loader {
 
 /// Chooses between the whole value, its `head` before a comment, and the `others` readings.
 ///
-/// A directory that merely exists proves nothing: `zkServer.sh` of ZooKeeper and of our earlier
-/// releases makes the directory with the comment in its name, for the file with the process id.
+/// A directory that merely exists proves nothing: `zkServer.sh` of ZooKeeper and of Oxkeeper
+/// 0.1.0 makes the directory with the comment in its name, for the file with the process id.
 fn choose<'a>(whole: &'a str, head: Option<&'a str>, others: &'a [String]) -> &'a str {
     if others.is_empty() || is_in_use(whole) || Path::new(whole).is_file() {
         return whole;

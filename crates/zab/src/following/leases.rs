@@ -42,7 +42,7 @@ impl Following {
     pub(super) fn keep_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut vitals = shared.vitals.lock();
         if self.terms.is_frequent {
-            // An earlier Oxkeeper leader grants no lease, but its followers replace it after 700
+            // A leader on Oxkeeper 0.1.0 grants no lease, but its followers replace it after 700
             // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
             // there is. Observers get a PING only twice in a tick.
             let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };

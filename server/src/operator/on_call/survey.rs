@@ -90,7 +90,7 @@ impl<'a> Survey<'a> {
         let entry = |(member, missing): (&Sid, &Option<Missing>)| {
             let cause = match (*missing)? {
                 Missing::Unreachable => "it is down, or its election port cannot be reached",
-                Missing::Silent => "it runs ZooKeeper or an earlier Oxkeeper, or it is stalled",
+                Missing::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
                 Missing::Busy => "it is too busy",
             };
             Some(json!({"member": member.0, "cause": cause}))

@@ -2,7 +2,7 @@
 //! election connections.
 //!
 //! Like a beat, a letter looks like a vote with an unknown state and without a configuration, which
-//! ZooKeeper and earlier releases ignore.
+//! ZooKeeper and Oxkeeper 0.1.0 ignore.
 
 use super::ElectionLinks;
 use bytes::{Buf as _, BufMut as _, Bytes};
