@@ -117,7 +117,7 @@ pub fn adopt(
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
             return None;
         }
-        let id = fronts[index % fronts.len()].adopt(now, connection)?;
+        let id = fronts[index % fronts.len()].adopt(now, tree, connection)?;
         if has_session {
             core.adopt(state, id, connection);
         }

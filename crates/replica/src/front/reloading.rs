@@ -7,6 +7,7 @@ use crate::frame;
 use crate::inbox::Service;
 use crate::reload::{self, Busy, ParkedRead, Serving, State, Tolerance};
 use crate::request::{ConnId, Now, Parked};
+use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use std::sync::Arc;
@@ -102,7 +103,7 @@ impl Front {
             is_login_over: self.exchanges.is_over(slot),
             is_resumed: false,
             has_strayed: false,
-            offered: 0,
+            offered: connection.keeper.0.into(),
             identities: connection.identities.to_vec(),
             watches: watches.all_of(slot).map(|(path, kinds)| (path.into(), kinds)).collect(),
             statistics: to_numbers(&stats),
@@ -154,7 +155,13 @@ impl Front {
     }
 
     /// Adds a connection of an earlier process; `None` if this front cannot go on with it.
-    pub(crate) fn adopt(&mut self, now: Now, carried: &reload::Connection) -> Option<ConnId> {
+    pub(crate) fn adopt(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        carried: &reload::Connection,
+    ) -> Option<ConnId> {
+        let mark = Features(u8::try_from(carried.offered).ok()?);
         let identities = Arc::new(carried.identities.clone());
         let park = |read: &ParkedRead| {
             let Some(OpKind::Read(op)) = read.op.kind() else { return None };
@@ -163,6 +170,10 @@ impl Front {
         };
         let parked = carried.parked.iter().map(park).collect::<Option<_>>()?;
         let slot = self.accept(now, carried.peer);
+        if !self.restore_keeper_mark(tree, slot, mark) {
+            self.closed(slot);
+            return None;
+        }
         let connection = &mut self.connections[slot as usize];
         if carried.session != SessionId::NONE {
             connection.stage = Stage::Open;
