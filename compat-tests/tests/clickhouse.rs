@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `client` | a client of raw frames, which shares no code with the server |
-//! | `operations` | each operation on one server, with ACLs, quotas, watches, audit log and limits |
+//! | `operations` | each operation, with ACLs, quotas, watches, audit log and limits |
 //! | `plain` | what other clients notice, beside Java; handshakes |
 //! | `operator` | `ftfl`, and a tree that was copied from Keeper |
 //! | `ensembles` | Java members, leaders without the dialect, and elections |

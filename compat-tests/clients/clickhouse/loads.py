@@ -3,7 +3,7 @@
     loads.py DIRECTORY HOST:PORT[,HOST:PORT...]
 
 Each load prints `@begin NAME`, `@halfway NAME` and `@end NAME`, and goes on after a line of input,
-so that the caller can count requests or kill a server. ClickHouse's log is DIRECTORY/clickhouse.log.
+so that the caller can count requests or kill a server. ClickHouse logs to DIRECTORY/clickhouse.log.
 """
 
 import faulthandler
@@ -81,7 +81,9 @@ def mark(moment: str, load: str) -> None:
 def keeper_map(house: ClickHouse) -> None:
     summary = "SELECT count(), sum(key), sum(value) FROM map"
     mark("begin", "KeeperMap")
-    house.run("CREATE TABLE map (key UInt64, value UInt64) ENGINE = KeeperMap('/map') PRIMARY KEY key")
+    house.run(
+        "CREATE TABLE map (key UInt64, value UInt64) ENGINE = KeeperMap('/map') PRIMARY KEY key"
+    )
     house.run("INSERT INTO map SELECT number, number * 2 FROM numbers(2000)")
     house.show("inserted", summary)
     house.show("by key", "SELECT * FROM map WHERE key IN (7, 1999, 2000) ORDER BY key")
@@ -98,7 +100,8 @@ def keeper_map(house: ClickHouse) -> None:
 
 
 def serial_ids(house: ClickHouse) -> None:
-    query = "SELECT min(id), max(id), uniqExact(id) FROM (SELECT generateSerialID('{}') AS id FROM numbers(100))"
+    ids = "SELECT generateSerialID('{}') AS id FROM numbers(100)"
+    query = f"SELECT min(id), max(id), uniqExact(id) FROM ({ids})"
     mark("begin", "generateSerialID")
     house.show("first ids", query.format("orders"))
     mark("halfway", "generateSerialID")
@@ -114,7 +117,8 @@ def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
             bucket.objects[f"{mode}/{file:02}.csv"] = "".join(f"{row}\n" for row in rows).encode()
         # A file is done when that is recorded in ZooKeeper, which comes after its rows.
         done = f"zookeeper_path = '/queues/{mode}' AND status = 'Processed'"
-        house.wait_for(f"SELECT count() FROM system.s3queue_metadata_cache WHERE {done}", files.stop)
+        query = f"SELECT count() FROM system.s3queue_metadata_cache WHERE {done}"
+        house.wait_for(query, files.stop)
 
     mark("begin", f"S3Queue {mode}")
     house.run(

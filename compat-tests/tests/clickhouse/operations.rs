@@ -285,7 +285,8 @@ fn reads_set_watches_and_writes_fire_them() {
     writer.expect(multi(&idle), "502 /a, 501 ok, 501 ok, 503 ok");
     assert_eq!(watcher.events(), [""; 0]);
     for expected in [
-        "changed /a, changed /b, children /c, children /d, children /e, children /f, created /awaited",
+        "changed /a, changed /b, children /c, children /d, children /e, children /f, \
+         created /awaited",
         "",
     ] {
         let sets = ["/a", "/b", "/unwatched"].map(|path| set(path, ""));

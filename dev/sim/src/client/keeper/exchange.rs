@@ -1,5 +1,5 @@
-//! A request of ClickHouse Keeper's dialect with its reply, and their bytes. The layouts are written
-//! out here, and share no record with the server.
+//! A request of ClickHouse Keeper's dialect with its reply, and their bytes. The layouts are
+//! written out here, and share no record with the server.
 
 use super::FLAGS_PATH;
 use crate::hearing::Answer;
