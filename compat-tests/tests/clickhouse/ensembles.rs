@@ -1,15 +1,16 @@
 //! The dialect in ensembles: Java's members apply its writes, it is withdrawn under a leader that
-//! lacks it, and an election repeats none of its writes.
+//! lacks it, and an election repeats none of its writes. A reload keeps it.
 
 use crate::client::*;
 use crate::operations::fill;
 use crate::operator::offered;
-use crate::{OPTION, plan};
+use crate::{OPTION, plan, start};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Synchronisation, difference, run_fixed_cases, tree_of,
 };
+use oxkeeper_compat_tests::reload::reload;
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
-use oxkeeper_compat_tests::subject::applied_zxid;
+use oxkeeper_compat_tests::subject::{Options, applied_zxid};
 use oxkeeper_compat_tests::wire::{Request, op, request};
 
 /// Makes each kind of transaction that the dialect logs, and leaves three znodes.
@@ -200,4 +201,21 @@ fn writes_are_carried_out_once_across_an_election() {
             .take(wanted);
         assert_eq!(kept.count(), wanted, "elections that a connection has outlasted");
     });
+}
+
+#[test]
+fn a_reload_keeps_the_flags_of_a_connection_or_closes_it() {
+    let mut server = start(Options::usual());
+    let (mut marked, mut plain) =
+        (Client::clickhouse(server.address()), Client::plain(server.address()));
+    marked.expect(ensure("/a", ""), "/a");
+    reload(&server);
+    marked.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
+    marked.expect(remove("/a", 1), "ok");
+
+    server.options = server.options.clone().line(OPTION, "false");
+    server.write_configuration();
+    reload(&server);
+    marked.expect_close();
+    plain.expect(exists("/a"), "-101");
 }

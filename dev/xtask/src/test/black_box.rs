@@ -7,9 +7,9 @@ use super::checks::{BUILDS, C_LIBRARY, DEBUG_BUILD, RELEASE_BUILD};
 use super::step::{Lane, Programs, Scope, Step};
 use crate::clients::target;
 use crate::prerequisites::{
-    BINDINGS, BROWSER, C_CLIENT, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_CLIENTS, KAZOO, KDC,
-    KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PROMETHEUS, RUST_CLIENT, SECURE_C_CLIENT,
-    STRACE, TLS_TOOLS, VALGRIND,
+    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_CLIENTS,
+    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PROMETHEUS, RUST_CLIENT,
+    SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
 };
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
@@ -58,10 +58,11 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("certs", &[&JAVA], &[Patient]),
     ("chaos", &[&JAVA, &NETWORK], &[Sequential, Alone]),
     ("cli", &[&JAVA], &[Patient]),
+    ("clickhouse", &[&JAVA, &CHDB], &[]),
     ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
     ("collectors", &[&JAVA, &GO], &[Patient]),
     ("console", &[&JAVA, &BROWSER], &[Patient]),
-    ("containers", &[&NETWORK, &TLS_TOOLS], &[]),
+    ("containers", &[&NETWORK, &PROMETHEUS, &TLS_TOOLS], &[]),
     ("cves", &[&JAVA], &[]),
     ("damage", &[], &[]),
     ("dashboard", &[], &[LoadGenerator]),
@@ -96,6 +97,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
     ("readers", &[&JAVA, &KDC, &TLS_TOOLS], &[Patient]),
     ("reconfig", &[&JAVA, &C_CLIENT], &[Sequential, DebugServer, CLibrary]),
+    ("reload", &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &TLS_TOOLS], &[CLibrary, Alone]),
     ("resources", &[&COMPILERS, &EXT4], &[]),
     ("scripts", &[&JAVA], &[Patient]),
     (
