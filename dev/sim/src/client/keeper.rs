@@ -30,11 +30,15 @@ pub fn is_in_run(seed: u64) -> bool {
     Random::new(seed ^ 0x00c1_1c41).one_in(4)
 }
 
-/// Returns whether the dialect is switched on for one life of a member. In half of the runs with
-/// the dialect, a third of the lives are without it.
+/// Returns whether members may differ in the option, as in half of the runs with the dialect.
+pub fn is_mixed(seed: u64) -> bool {
+    is_in_run(seed) && !Random::new(seed ^ 0xd1ff).one_in(2)
+}
+
+/// Returns whether the dialect is switched on for one life of a member. In a mixed run, a third of
+/// the lives are without it.
 pub fn is_in_life(seed: u64, life: u64) -> bool {
-    is_in_run(seed)
-        && (Random::new(seed ^ 0xd1ff).one_in(2) || !Random::new(!seed ^ life).one_in(3))
+    is_in_run(seed) && !(is_mixed(seed) && Random::new(!seed ^ life).one_in(3))
 }
 
 /// What is known of the flags of a connection.
