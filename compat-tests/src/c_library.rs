@@ -101,12 +101,9 @@ impl Implementation {
 /// `usr/lib/<triplet>` below a root.
 fn library_directory(root: &Path) -> PathBuf {
     let libraries = root.join("usr/lib");
-    let found = std::fs::read_dir(&libraries)
-        .expect("readable")
-        .flatten()
-        .map(|entry| entry.path())
-        .find(|path| path.to_string_lossy().ends_with("-linux-gnu") && path.is_dir());
-    found.unwrap_or(libraries)
+    // A cross compiler brings a directory for another processor.
+    let own = libraries.join(format!("{}-linux-gnu", std::env::consts::ARCH));
+    if own.is_dir() { own } else { libraries }
 }
 
 /// A compiled program; dropping the value deletes it.
