@@ -738,6 +738,20 @@ pub fn compare(
     seed: u64,
     operations: usize,
 ) -> Result<Outcome, String> {
+    compare_masked(free, replay, seed, operations, |_| {})
+}
+
+/// As [`compare`], after `mask` has changed each reply and event of both servers.
+///
+/// # Errors
+/// As [`compare`].
+pub fn compare_masked(
+    free: &Server,
+    replay: &Server,
+    seed: u64,
+    operations: usize,
+    mask: fn(&mut String),
+) -> Result<Outcome, String> {
     let mut generator = Generator {
         random: Rng::with_seed(seed),
         directed: directed(),
@@ -748,14 +762,15 @@ pub fn compare(
     let mut outcome = Outcome { operations: 0, events: 0, reached: Reached::new() };
     while outcome.operations < operations {
         let number = generator.phases;
-        let phase =
+        let mut phase =
             free_phase(&mut free, generator.next_phase(), number == 0, &mut outcome.reached)
                 .map_err(|reason| format!("phase {number}, running freely: {reason}"))?;
         outcome.operations += phase.order.len();
         outcome.events += phase.streams.iter().flatten().filter(|line| line.is_event).count();
         replay_phase(&mut replay, &phase, number == 0)
             .map_err(|reason| format!("seed {seed}, phase {number}, replaying: {reason}"))?;
-        let theirs = replay.take_streams();
+        let mut theirs = replay.take_streams();
+        phase.streams.iter_mut().chain(&mut theirs).flatten().for_each(|line| mask(&mut line.text));
         for (at, (ours, theirs)) in phase.streams.iter().zip(&theirs).enumerate() {
             if let Some(difference) = first_difference(ours, theirs) {
                 return Err(format!(

@@ -42,6 +42,18 @@ pub fn reload_if_possible(process: u32) -> bool {
     !is_too_short
 }
 
+/// Sorts the lists of children in a line of a transcript. Their order is that of a hash table, and
+/// changes when the tree is loaded from a snapshot: by a reload as by a restart, ZooKeeper's too.
+pub fn sort_children(line: &mut String) {
+    let sorted = |part: &str| {
+        let Some((list, rest)) = part.split_once('}') else { return part.to_owned() };
+        let mut names: Vec<&str> = list.split(' ').collect();
+        names.sort_unstable();
+        format!("{}}}{rest}", names.join(" "))
+    };
+    *line = line.split('{').map(sorted).collect::<Vec<_>>().join("{");
+}
+
 /// The path by which a server is started, and so the place of the program that it reloads.
 pub struct Installation {
     pub path: PathBuf,

@@ -1,12 +1,12 @@
 //! Random operations: compares Java 3.9.6 and another server, each running concurrently in turn.
-//! Our server is reloaded meanwhile, which must not show in any reply or event.
+//! A server of ours that is reloaded meanwhile is compared with one that is not.
 //! `OXKEEPER_OPERATIONS` and `OXKEEPER_SEED` select the number and the seed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oxkeeper_compat_tests::ensemble::POLL;
-use oxkeeper_compat_tests::random::{Reached, compare, table};
-use oxkeeper_compat_tests::reload::reload_if_possible;
+use oxkeeper_compat_tests::random::{Reached, compare, compare_masked, table};
+use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, applied_zxid};
 use oxkeeper_testkit::{SetOnDrop, seed};
 
@@ -26,37 +26,12 @@ fn options() -> Options {
     Options::usual().property("zookeeper.extendedTypesEnabled", "true")
 }
 
-/// Reloads a server as its history grows, until `stop` is set. Returns the number of reloads.
-fn keep_reloading(server: &Server, stop: &AtomicBool) -> usize {
-    let (mut reloads, mut due) = (0, TRANSACTIONS_PER_RELOAD);
-    loop {
-        POLL.until("more transactions", || {
-            stop.load(Ordering::Relaxed) || applied_zxid(server.address()) >= Some(due)
-        });
-        if stop.load(Ordering::Relaxed) {
-            return reloads;
-        }
-        reloads += usize::from(reload_if_possible(server.process_id()));
-        due = applied_zxid(server.address()).unwrap_or(due) + TRANSACTIONS_PER_RELOAD;
-    }
-}
-
 /// Runs all operations concurrently on `free`, then in the same order on `replay`.
 fn run(free: Subject, replay: Subject) -> Reached {
     let (seed, operations) = (seed(), number("OXKEEPER_OPERATIONS", 20_000));
     let (free_server, replay_server) =
         (Server::start(free, &options()), Server::start(replay, &options()));
-    let ours =
-        [&free_server, &replay_server].into_iter().find(|one| one.subject == Subject::Oxkeeper);
-    let stop = AtomicBool::new(false);
-    let (compared, reloads) = std::thread::scope(|scope| {
-        let reloader = ours.map(|server| scope.spawn(|| keep_reloading(server, &stop)));
-        let guard = SetOnDrop(&stop);
-        let compared = compare(&free_server, &replay_server, seed, operations as usize);
-        drop(guard);
-        (compared, reloader.map(|thread| thread.join().expect("no reload has failed")))
-    });
-    match compared {
+    match compare(&free_server, &replay_server, seed, operations as usize) {
         Err(difference) => panic!("{free} concurrent, {replay} in order: {difference}"),
         Ok(outcome) => {
             println!(
@@ -67,8 +42,6 @@ fn run(free: Subject, replay: Subject) -> Reached {
                 table(&outcome.reached)
             );
             assert!(outcome.events > 0, "no watch was triggered");
-            println!("reloads: {reloads:?}");
-            assert_ne!(reloads, Some(0), "the server was never reloaded");
             outcome.reached
         }
     }
@@ -108,4 +81,36 @@ fn oxkeeper_at_once_is_like_java_in_order() {
 #[test]
 fn java_at_once_is_like_oxkeeper_in_order() {
     check_reached(&run(Subject::Java39, Subject::Oxkeeper));
+}
+
+/// Reloads a server as its history grows, until `stop` is set. Returns the number of reloads.
+fn keep_reloading(server: &Server, stop: &AtomicBool) -> usize {
+    let (mut reloads, mut due) = (0, TRANSACTIONS_PER_RELOAD);
+    loop {
+        POLL.until("more transactions", || {
+            stop.load(Ordering::Relaxed) || applied_zxid(server.address()) >= Some(due)
+        });
+        if stop.load(Ordering::Relaxed) {
+            return reloads;
+        }
+        reloads += usize::from(reload_if_possible(server.process_id()));
+        due = applied_zxid(server.address()).unwrap_or(due) + TRANSACTIONS_PER_RELOAD;
+    }
+}
+
+#[test]
+fn reloads_show_in_no_reply_and_no_event() {
+    let operations = number("OXKEEPER_OPERATIONS", 20_000) as usize;
+    let [reloaded, replay] = [(); 2].map(|()| Server::start(Subject::Oxkeeper, &options()));
+    let stop = AtomicBool::new(false);
+    let (compared, reloads) = std::thread::scope(|scope| {
+        let reloader = scope.spawn(|| keep_reloading(&reloaded, &stop));
+        let guard = SetOnDrop(&stop);
+        let compared = compare_masked(&reloaded, &replay, seed(), operations, sort_children);
+        drop(guard);
+        (compared, reloader.join().expect("no reload has failed"))
+    });
+    let outcome = compared.unwrap_or_else(|difference| panic!("{difference}"));
+    println!("{} operations, {} events, {reloads} reloads", outcome.operations, outcome.events);
+    assert!(reloads > 0 && outcome.events > 0);
 }

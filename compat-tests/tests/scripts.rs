@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oxkeeper_compat_tests::conversation::{Conversation, differences};
-use oxkeeper_compat_tests::reload::reload_if_possible;
+use oxkeeper_compat_tests::reload::{reload_if_possible, sort_children};
 use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::{Server, Subject};
 use oxkeeper_testkit::{Rng, seed};
@@ -110,7 +110,14 @@ fn compare(subject: Subject, reloads: Reloads, must_differ: impl Fn(&Script) -> 
         for ((script, reference), other) in chosen.iter().zip(transcripts).zip(other) {
             scripts_run += 1;
             steps += reference.len();
-            let found = differences(reference, other);
+            let [reference, other] = [reference, other].map(|lines| {
+                let mut lines = lines.clone();
+                if reloads == Reloads::AtRandom {
+                    lines.iter_mut().for_each(sort_children);
+                }
+                lines
+            });
+            let found = differences(&reference, &other);
             match (found.is_empty(), must_differ(script)) {
                 (true, true) => report += &format!("== {}: no longer differs\n", script.name),
                 (false, false) => {
