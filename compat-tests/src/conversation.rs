@@ -15,6 +15,8 @@ use crate::wire::{self, ReplyHeader, Request, hex, op, op_name, render_reply, re
 
 /// Time to wait for a reply before the transcript records its absence.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+/// Sessions with a shorter timeout may expire during an interlude, milliseconds.
+const SHORT_SESSION_MS: i32 = 5000;
 /// Number of missing replies after which the script stops waiting for more.
 const MISSING_LIMIT: u32 = 3;
 
@@ -38,6 +40,7 @@ pub struct Conversation {
     pub transcript: Vec<String>,
     pub connections: BTreeMap<String, OpenConnection>,
     /// Runs whenever bytes have been sent on an open connection, before the replies are read.
+    /// It is dropped at the first short session, since the script then races against a timeout.
     pub interlude: Box<dyn FnMut() + Send + Sync>,
     /// Sessions without a connection, by the name that the script gave them.
     kept: BTreeMap<String, (i64, Vec<u8>)>,
@@ -132,6 +135,9 @@ impl Conversation {
                     return None;
                 };
                 if connected.session != 0 {
+                    if connected.timeout_ms < SHORT_SESSION_MS {
+                        self.interlude = Box::new(|| {});
+                    }
                     if !self.unfinished.contains(&connected.session) {
                         self.unfinished.push(connected.session);
                     }
