@@ -21,10 +21,19 @@ const PAGE_BYTES: u64 = 65536;
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Returns the command that runs a program, and tells it that pages are large.
+fn is_static(program: &Path) -> bool {
+    !must("readelf", &["-lW", text(program)]).contains("INTERP")
+}
+
+/// Returns the command that runs a program. A static one is told that pages are large. The dynamic
+/// loader would crash then: it uses the rest of its last page, of which qemu maps only 4 KiB.
 fn emulated(program: &Path) -> Command {
     let mut qemu = Command::new("qemu-aarch64");
-    qemu.args(["-L", "/usr/aarch64-linux-gnu", "-p", &PAGE_BYTES.to_string()]).arg(program);
+    qemu.args(["-L", "/usr/aarch64-linux-gnu"]);
+    if is_static(program) {
+        qemu.args(["-p", &PAGE_BYTES.to_string()]);
+    }
+    qemu.arg(program);
     qemu
 }
 
@@ -92,7 +101,7 @@ fn packages_image_and_c_library_work() {
     );
     assert_notices(&files.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
     let program = files.join("usr/bin/oxkeeper");
-    assert!(!must("readelf", &["-lW", text(&program)]).contains("INTERP"), "it is static");
+    assert!(is_static(&program));
     serve(&program, &directory.path.join("static"));
 }
 
