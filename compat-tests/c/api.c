@@ -38,7 +38,8 @@ static void inits(void)
                                       "127.0.0.1:1/a/", "127.0.0.1:1/a//b", "127.0.0.1:1/.", "127.0.0.1"};
     size_t i;
     errno = 0;
-    say("init NULL: %d, errno %d", zookeeper_init(NULL, on_session, 1000, NULL, NULL, ZOO_NO_LOG_CLIENTENV) != NULL, errno);
+    zhandle_t *none = zookeeper_init(NULL, on_session, 1000, NULL, NULL, ZOO_NO_LOG_CLIENTENV);
+    say("init NULL: %d, errno %d", none != NULL, errno);
     for (i = 0; i < sizeof bad / sizeof *bad; i++) {
         zhandle_t *zh;
         errno = 0;
@@ -246,9 +247,11 @@ static void multis(zhandle_t *zh)
 #ifdef THREADED
     zoo_create_op_init(&ops[0], "/c/m", "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, name1, 3);
     zoo_delete_op_init(&ops[1], "/c/m", 0);
-    say("sync multi %d: %d \"%s\" %d", zoo_multi(zh, 2, ops, results), results[0].err, results[0].value, results[1].err);
+    int code = zoo_multi(zh, 2, ops, results);
+    say("sync multi %d: %d \"%s\" %d", code, results[0].err, results[0].value, results[1].err);
     zoo_delete_op_init(&ops[0], "/c/m", 0);
-    say("failing sync multi %d: %d", zoo_multi(zh, 1, ops, results), results[0].err);
+    code = zoo_multi(zh, 1, ops, results);
+    say("failing sync multi %d: %d", code, results[0].err);
 #endif
 }
 
