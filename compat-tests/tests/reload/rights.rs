@@ -18,12 +18,17 @@ use crate::{Standalone, configure};
 const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
 
 fn log_in(address: SocketAddr) -> [Client; 5] {
+    // The server counts the age of a connection in milliseconds, and no two are to have the same.
+    let aged = |client| {
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        client
+    };
     [
-        Client::open(address),
-        Client::with_digest(address, "alice:alicesecret"),
-        Client::with_sasl(address, "bob", "bobsecret"),
-        Client::with_digest(address, "super:secret"),
-        Client::with_sasl(address, "super", "adminsecret"),
+        aged(Client::open(address)),
+        aged(Client::with_digest(address, "alice:alicesecret")),
+        aged(Client::with_sasl(address, "bob", "bobsecret")),
+        aged(Client::with_digest(address, "super:secret")),
+        aged(Client::with_sasl(address, "super", "adminsecret")),
     ]
 }
 
