@@ -64,7 +64,7 @@ mod tests {
             .map(|page| (page.clone(), fs::read_to_string(root.join(&page)).expect("a page")))
             .collect();
         let mut count = 0;
-        for (page, text) in &pages {
+        for (page, text) in pages.iter().filter(|(page, _)| page.ends_with(".md")) {
             let prose: String = text.split('`').step_by(2).collect();
             let links = prose
                 .split("](")
