@@ -159,6 +159,7 @@ impl Tree {
     ///
     /// # Panics
     /// The tree is not the one of the plan.
+    #[inline(always)]
     pub fn carry_out(
         &mut self,
         payload: &[u8],

@@ -26,7 +26,7 @@ impl Encoder {
 
     /// Ends a transaction with the digest. Returns its payload, or `None` if that is longer than
     /// `max_length` bytes.
-    #[inline]
+    #[inline(always)]
     pub fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
         txn::write_digest(&mut self.scratch, digest);
         let payload = (self.scratch.len() <= max_length).then(|| self.blocks.copy(&self.scratch));
