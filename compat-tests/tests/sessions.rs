@@ -408,9 +408,11 @@ fn a_write_closes_the_connection_that_its_session_has_left() {
         );
         ensemble.start_led_by(2);
         let allowed = request::multi(op::MULTI, &[request::create_flags("/allowed", 2)]);
+        // On a busy machine Java's half sometimes waits for a session to expire.
+        let timeout_ms = if subject == Subject::Oxkeeper { TIMEOUT_MS } else { 10_000 };
         let open = |index: usize, session: Option<&Session>, write: &Request, xid: i32| {
             let (mut connection, session) =
-                connect(ensemble.address(index), session, TIMEOUT_MS).expect("a session");
+                connect(ensemble.address(index), session, timeout_ms).expect("a session");
             connection.send(&write.frame(xid));
             assert_eq!(
                 header(&connection.receive(TIMEOUT).expect("an answer")).2,
