@@ -27,6 +27,7 @@ BuildRequires: binutils
 BuildRequires: cargo >= 1.88
 BuildRequires: gcc
 BuildRequires: gzip
+BuildRequires: pkgconfig
 BuildRequires: rust >= 1.88
 Requires: bash, findutils, grep, sed, util-linux
 Requires(pre): shadow-utils

@@ -186,6 +186,8 @@ impl Root {
         must("cp", &["-a", text(bare_debian()), text(&path)]);
         let settings = "APT::Get::Assume-Yes true;\nAPT::Install-Recommends false;\n";
         fs::write(path.join("etc/apt/apt.conf.d/90tests"), settings).expect("writable");
+        // Debian's installer writes this file, and debootstrap does not.
+        fs::write(path.join("etc/hosts"), "127.0.0.1 localhost\n").expect("writable");
         // Java's package needs `/proc`.
         let mounted = Mounted::proc(&path);
         let root = Root { path, directory, _proc: mounted, booted: None };

@@ -45,7 +45,7 @@ fn packages_are_built_without_a_network_and_run_the_examples() {
     builder.must(&format!(
         "sed 's| bookworm |-security bookworm-security |' /etc/apt/sources.list \
              >/etc/apt/sources.list.d/security.list
-        apt-get -qq update; apt-get -qq install build-essential rpm
+        apt-get -qq update; apt-get -qq install build-essential pkgconf rpm
         tar xf oxkeeper-{VERSION}.tar.xz
         ln oxkeeper-{VERSION}.tar.xz oxkeeper_{VERSION}.orig.tar.xz
         apt-get -qq build-dep ./oxkeeper-{VERSION}"
