@@ -4,7 +4,7 @@ mod common;
 
 use common::{directories, history, open, options, payload, shared};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::log_format::decode_log;
+use oxkeeper_store::log_format::{FILE_HEADER, decode_log};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::txn_log::padded_size;
 use oxkeeper_store::{AppendError, LogOptions, Synced, TxnLog};
@@ -164,6 +164,30 @@ fn the_next_file_is_prepared_while_a_long_one_is_written() {
     assert!(!shared(&disk).exists(&prepared).unwrap());
     disk.crash();
     assert_eq!(history(&open(&disk).unwrap()), expected);
+}
+
+/// Java does not start on a log without a header.
+#[test]
+fn a_crash_between_the_name_of_a_prepared_file_and_its_records_leaves_a_header() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 256 << 10, ..options() });
+    let first = payload(1, &[1; 20_000]);
+    log.append(std::slice::from_ref(&first)).unwrap();
+    log.sync().unwrap();
+    while let Some(helper) = log.prepare_ahead() {
+        helper.run().unwrap();
+    }
+    let directory = Path::new(DIRECTORY);
+    let second = directory.join("log.2");
+    shared(&disk).rename(&directory.join("oxkeeper.tmp.next-log"), &second).unwrap();
+    shared(&disk).sync_directory(directory).unwrap();
+    drop(log);
+    disk.crash();
+    let mut expected = FILE_HEADER.to_vec();
+    expected.resize(16 + (256 << 10), 0);
+    assert!(shared(&disk).read(&second).unwrap() == expected);
+    assert_eq!(history(&open(&disk).unwrap()), [(Zxid(1), first)]);
+    assert!(!shared(&disk).exists(&second).unwrap());
 }
 
 #[test]

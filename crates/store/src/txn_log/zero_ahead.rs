@@ -47,7 +47,7 @@ pub(super) enum Next {
     Begun,
     /// It could not be made.
     Failed,
-    /// It has this length, and is filled with zeros up to here.
+    /// It has this length, and is filled with its header and zeros up to here.
     Ready { size: u64, filled: u64 },
 }
 
@@ -107,11 +107,15 @@ impl Beginning {
         // Create a new file rather than truncate an old one, which a helper may still have open.
         let _ = self.disk.remove(&self.path);
         let file = self.disk.open(&self.path, OpenMode::Create)?;
-        let zeros = vec![0; ZERO_CHUNK_BYTES];
+        // The file gets the name of a log before its first records. After a crash in between, Java
+        // starts on a log without records, but not on one that has zeros in place of its header.
+        let mut chunk = vec![0; ZERO_CHUNK_BYTES];
+        chunk[..FILE_HEADER.len()].copy_from_slice(&FILE_HEADER);
         let mut dirty_bytes = 0;
         for start in (0..filled).step_by(ZERO_CHUNK_BYTES) {
             let n = (filled - start).min(ZERO_CHUNK_BYTES as u64);
-            file.write_all_at(&zeros[..n as usize], start)?;
+            file.write_all_at(&chunk[..n as usize], start)?;
+            chunk[..FILE_HEADER.len()].fill(0);
             dirty_bytes += n;
             if dirty_bytes >= ZERO_FSYNC_BYTES {
                 file.sync_data()?;
@@ -251,7 +255,7 @@ impl TxnLog {
         }
         *next = Next::Missing;
         // The first `sync` makes this name durable, before anything is acknowledged. A crash until
-        // then can leave a log of zeros, which a start removes.
+        // then can leave a log without records, which a start removes.
         self.disk.rename(&self.directory.join(names::NEXT_LOG), path).ok()?;
         Some((self.disk.open(path, OpenMode::ReadWrite).ok()?, filled))
     }
