@@ -328,6 +328,8 @@ impl Learners {
         let sid = match self.identify(now_ms, shared, &info) {
             Ok(sid) => sid,
             Err(reason) => {
+                // The warning names the server that is refused.
+                self.list[at].sid = Sid(info.sid.unwrap_or_default());
                 self.close(shared, at, reason);
                 return false;
             }
