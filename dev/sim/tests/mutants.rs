@@ -4,11 +4,15 @@
 //! `-- --include-ignored` looks for each in one range of seeds. `OXKEEPER_CASES=all` does it in
 //! several and tells the median of how many seeds it took; `OXKEEPER_MUTANT` names the only one to
 //! be looked for. Mutants are there only with debug assertions.
+//!
+//! The search in one range first tries the seed that `mutant_seeds.txt` has for the bug. A seed
+//! that no longer finds it only costs time, and `OXKEEPER_BLESS=1` writes the file anew.
 
 #![cfg(debug_assertions)]
 
 use oxkeeper_proto::{Mutant, mutant};
 use oxkeeper_sim::{Cluster, ClusterFaults, FaultKind, Scenario};
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,6 +21,15 @@ const STEPS: usize = 4_000;
 const MOST_SEEDS: u64 = 3_000;
 /// Where the ranges begin; the first is CI's.
 const RANGES: [u64; 5] = [1, 100_000, 200_000, 300_000, 400_000];
+
+const HINTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mutant_seeds.txt");
+
+/// Returns the seed of CI's range that is expected to find a bug.
+fn hint(bug: Mutant) -> Option<u64> {
+    let (hints, name) = (std::fs::read_to_string(HINTS).expect(HINTS), format!("{bug:?} "));
+    let seed = hints.lines().find_map(|line| line.strip_prefix(&name))?.parse().expect(HINTS);
+    (RANGES[0]..RANGES[0] + MOST_SEEDS).contains(&seed).then_some(seed)
+}
 
 fn is_all() -> bool {
     std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all")
@@ -56,7 +69,8 @@ fn world(bug: Mutant, seed: u64) -> Cluster {
 /// How many seeds from here on it takes, and what the last one violates. A seed that also fails
 /// without the bug proves nothing, and ends the search.
 fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
-    (from..from + MOST_SEEDS).find_map(|seed| {
+    let hint = hint(bug).filter(|_| !is_all());
+    hint.into_iter().chain(from..from + MOST_SEEDS).find_map(|seed| {
         let run = std::panic::catch_unwind(|| {
             mutant::select(Some(bug));
             world(bug, seed).run(STEPS)
@@ -89,11 +103,16 @@ fn each_bug_that_is_put_back_is_found() {
     let told = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let (next, lines) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let hints = Mutex::new(BTreeSet::new());
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, Into::into) {
             scope.spawn(|| {
                 while let Some((bug, row)) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let mut found: Vec<_> = ranges.iter().map(|from| hunt(*bug, *from)).collect();
+                    if let Some((seeds, _)) = &found[0] {
+                        let line = format!("{bug:?} {}\n", RANGES[0] + seeds - 1);
+                        hints.lock().expect("no holder panics").insert(line);
+                    }
                     found.sort_by_key(|found| found.as_ref().map_or(u64::MAX, |(seeds, _)| *seeds));
                     let is_found = found.iter().all(Option::is_some);
                     let line = match &found[found.len() / 2] {
@@ -116,6 +135,10 @@ fn each_bug_that_is_put_back_is_found() {
         }
     });
     std::panic::set_hook(told);
+    if std::env::var_os("OXKEEPER_BLESS").is_some() && only.is_none() {
+        let hints = String::from_iter(hints.into_inner().expect("no holder panics"));
+        std::fs::write(HINTS, hints).expect(HINTS);
+    }
     let missed: Vec<_> = lines
         .into_inner()
         .expect("no holder panics")

@@ -99,8 +99,7 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     steps.extend(
         [
             lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
-            Step::tests("simulator", scope, "oxkeeper-sim", Programs::All)
-                .args(&["--include-ignored"]),
+            Step::tests("simulator", scope, "oxkeeper-sim", Programs::All).args(&["--ignored"]),
             Step::new("instructions", &bench::count_command(&target(), false))
                 .needs(&[&VALGRIND])
                 .after(&[RELEASE_BUILD, DEBUG_BUILD]),
