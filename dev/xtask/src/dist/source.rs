@@ -16,6 +16,11 @@ use crate::stage::{Stage, failed, files_below, names_in, read};
 /// compiles. They are a large part of all bytes, and contain compiled code.
 const UNUSED_CRATES: &[&str] = &["ring-", "wasi", "windows", "wit-bindgen"];
 
+/// Texts of licences that are not free, from the list in the crate `spdx`. No code is under them,
+/// but Debian's archive refuses every source package that contains one.
+const UNFREE_TEXTS: &[&str] =
+    &["src/text/licenses/JSON", "src/text/licenses/PHP-3.0", "src/text/licenses/PHP-3.01"];
+
 const USE_VENDORED: &str = "
 [source.crates-io]
 replace-with = \"vendored-sources\"
@@ -52,6 +57,10 @@ pub fn tarball(dist: &mut Dist) -> Result<(), String> {
             // Cargo needs the manifest of every crate, but the code only of those that it compiles.
             remove_files(&directory, |file| file != "Cargo.toml")?;
             directory.text("src/lib.rs", "")?;
+        } else if name.starts_with("spdx-") {
+            remove_files(&directory, |file| UNFREE_TEXTS.contains(&file))?;
+            // The crate includes each file as a string literal.
+            UNFREE_TEXTS.iter().try_for_each(|file| directory.text(file, "\"\""))?;
         } else {
             // Distributions accept no compiled code in sources. AWS-LC has some for Windows.
             remove_files(&directory, |file| file.ends_with(".obj"))?;
