@@ -95,11 +95,19 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
 pub(crate) fn fetch_jars(source: &str, name: &str, properties: &[&str]) -> Result<(), String> {
     let (pom, jars) = (sources().join(source).join("pom.xml"), directory(name));
     refresh(&jars, &pom, || {
-        let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime"]);
-        maven.arg(format!("-DoutputDirectory={}", jars.display())).args(properties);
-        execute(maven.arg("-f").arg(&pom))
+        execute(copy_jars(&pom, &jars).arg("-DincludeScope=runtime").args(properties))
     })
+}
+
+/// Returns the command that copies the dependencies of a `pom.xml` to a directory.
+pub(crate) fn copy_jars(pom: &Path, directory: &Path) -> Command {
+    let mut maven = Command::new("mvn");
+    maven.args(["-q", "-B", "dependency:copy-dependencies", "-f"]).arg(pom);
+    // By default Maven waits 30 minutes for a connection that has gone silent. The first option is
+    // that of Maven 3.8, the second that of 3.9.
+    maven.args(["-Dmaven.wagon.rto=60000", "-Daether.connector.requestTimeout=60000"]);
+    maven.arg(format!("-DoutputDirectory={}", directory.display()));
+    maven
 }
 
 /// Fills a directory again if the file that lists its content has changed.

@@ -220,6 +220,8 @@ static FOR_SOAK: &[&Need] = &[&ARM64, &MUSL, &KAFKA, &HBASE, &XFS, &MICROMAMBA];
 /// Packages that are not needed if their program has been installed in another way.
 const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];
 
+const FETCH_ATTEMPTS: u32 = 3;
+
 /// Directory of the reference server's jars below the target directory, where `compat-tests`
 /// expects them.
 const REFERENCE: &str = "compat-java/3.9.6";
@@ -255,7 +257,7 @@ pub fn install(needs: &[&'static Need]) -> Result<(), String> {
     let needs = in_order(needs.iter().copied());
     install_packages(&needs.iter().flat_map(|need| need.packages).copied().collect::<Vec<_>>())?;
     for need in needs {
-        match (need.fetch)() {
+        match persist(need.name, need.fetch) {
             Ok(()) => {}
             Err(reason) if need.optional.is_some() => {
                 println!("cannot install {}, which is optional: {reason}", need.name);
@@ -264,6 +266,19 @@ pub fn install(needs: &[&'static Need]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Fetches a prerequisite, and begins again after a failure. The package managers keep what they
+/// have downloaded, so one lost connection among hundreds costs little and does not end the run.
+fn persist(name: &str, mut fetch: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+    println!("{name}");
+    for _ in 1..FETCH_ATTEMPTS {
+        match fetch() {
+            Ok(()) => return Ok(()),
+            Err(reason) => println!("fetching {name} again: {reason}"),
+        }
+    }
+    fetch()
 }
 
 /// Returns each of these once, behind all that it builds on.
@@ -313,19 +328,8 @@ fn fetch_reference() -> Result<(), String> {
         "zookeeper-prometheus-metrics-3.9.4.jar",
     ];
     if wanted.iter().any(|jar| !reference.join(jar).exists()) {
-        let pom = clients::workspace().join("compat-tests/java/pom.xml").display().to_string();
-        let directory = format!(
-            "-DoutputDirectory={}",
-            std::path::absolute(&reference).map_err(|error| error.to_string())?.display()
-        );
-        execute(Command::new("mvn").args([
-            "-q",
-            "-B",
-            "-f",
-            &pom,
-            "dependency:copy-dependencies",
-            &directory,
-        ]))?;
+        let pom = clients::workspace().join("compat-tests/java/pom.xml");
+        execute(&mut clients::copy_jars(&pom, &reference))?;
     }
     if !reference.join("zookeeper-3.9.6.jar").exists() {
         return Err(format!(
@@ -426,6 +430,20 @@ mod tests {
         let ordered = in_order([&SECURE_C_CLIENT, &JAVA, &KAZOO].into_iter());
         let names: Vec<&str> = ordered.iter().map(|need| need.name).collect();
         assert_eq!(names, ["java", "compilers", "c-client", "secure-c-client", "kazoo"]);
+    }
+
+    #[test]
+    fn a_fetch_is_tried_three_times_at_most() {
+        for (failures, attempts, result) in
+            [(0, 1, Ok(())), (2, 3, Ok(())), (9, 3, Err("lost 3".to_owned()))]
+        {
+            let mut made = 0;
+            let fetched = persist("jars", || {
+                made += 1;
+                if made <= failures { Err(format!("lost {made}")) } else { Ok(()) }
+            });
+            assert_eq!((made, fetched), (attempts, result));
+        }
     }
 
     #[test]
