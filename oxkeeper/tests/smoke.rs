@@ -29,7 +29,7 @@ fn install(directory: &Path, program: &Path) {
 }
 
 /// Runs `oxkeeper reload`. Returns its exit code and all that it prints.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn reload(process: u32) -> (Option<i32>, String) {
     let output = Command::new(PROGRAM).args(["reload", "--pid", &process.to_string()]).output();
     let output = output.expect("the program starts");
@@ -131,7 +131,7 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
     assert_eq!(reader.get("/smoke", false).unwrap(), (Some(b"second".to_vec()), written));
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn clients_notice_neither_a_reload_nor_a_refused_one() {
     let directory = tempfile::tempdir().expect("a directory");

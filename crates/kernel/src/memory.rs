@@ -110,7 +110,11 @@ mod tests {
         let start = memory.as_ptr().addr();
         assert_eq!(resident(&memory[HUGE..]), 0);
         provide_pages(&(start..start + 4 * HUGE), &(start..start + memory.len()));
-        assert_eq!(resident(&memory[HUGE..2 * HUGE]), HUGE / page - 1);
+        // SAFETY: the range is empty. Kernels before 5.14 refuse the advice itself.
+        let is_known =
+            unsafe { libc::madvise(std::ptr::null_mut(), 0, libc::MADV_POPULATE_WRITE) } == 0;
+        let expected = if is_known { HUGE / page - 1 } else { 0 };
+        assert_eq!(resident(&memory[HUGE..2 * HUGE]), expected);
         // Where small pages have 16 KiB, a huge one has 32 MiB.
         assert_eq!(resident(&memory[32 * HUGE..]), 0);
         assert!(memory[..8 * HUGE].iter().all(|byte| *byte == 0));

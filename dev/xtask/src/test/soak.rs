@@ -48,6 +48,13 @@ const ARM64_PACKAGES: &str = "arm64 packages";
 /// kernel refuses that unless qemu is registered with binfmt_misc, which containers cannot do.
 const STARTING_PROGRAMS: &str = "certs-*|end-*|secured-*|smoke-*";
 
+/// Test programs that repeat one run of the logic with thousands of seeds or damaged bytes. Under
+/// qemu they take more than an hour, and the other tests of their crates run the same code.
+const EXHAUSTIVE_PROGRAMS: &str = "damage-*|power-*|standalone-*";
+
+/// Tests that need `madvise`, which qemu does not pass on to the kernel.
+const MADVISE_TESTS: [&str; 2] = ["no_memory_is_an_error", "provided_pages_are_in_memory"];
+
 /// Runs `cargo xtask soak [--only STEP...]`.
 ///
 /// # Errors
@@ -101,13 +108,10 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
         Step::xtask("fuzz", &["fuzz", "--seconds", "120", "--seed", &seed]).needs(&[&COMPILERS]),
     ];
     for file in black_box::files(root)? {
-        let mut step = black_box::step(&file, Scope::Package).args(&["--include-ignored"]);
-        for (name, value) in LENGTHS {
-            step = step.env(name, value);
-        }
+        let mut step = long(black_box::step(&file, Scope::Package)).args(&["--include-ignored"]);
         for (_, word, need) in OPTIONAL.iter().filter(|(of, ..)| *of == file) {
             step = step.args(&["--skip", word]);
-            steps.push(black_box::optional(&file, word, need, Scope::Package));
+            steps.push(long(black_box::optional(&file, word, need, Scope::Package)));
         }
         steps.push(match file.as_str() {
             "hbase" => step.needs(&[&HBASE]),
@@ -131,6 +135,10 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
 }
 
+fn long(step: Step) -> Step {
+    LENGTHS.iter().fold(step, |step, (name, value)| step.env(name, value))
+}
+
 /// Returns the step of a file under another name, and without the builds that the file needs in CI.
 fn black_box(name: &str, file: &str) -> Step {
     Step { name: name.to_owned(), after: Vec::new(), ..black_box::step(file, Scope::Package) }
@@ -144,7 +152,7 @@ fn with_debug_server(step: Step) -> Step {
 fn under_qemu(root: &Path) -> [Step; 3] {
     let (triple, emulator) = ("aarch64-unknown-linux-gnu", Processor::ARM64.emulator().join(" "));
     let script = format!(
-        r#"case ${{0##*/}} in {STARTING_PROGRAMS}) echo "left out: $0" ;; *) exec {emulator} "$0" "$@" ;; esac"#
+        r#"case ${{0##*/}} in {STARTING_PROGRAMS}|{EXHAUSTIVE_PROGRAMS}) echo "left out: $0" ;; *) exec {emulator} "$0" "$@" ;; esac"#
     );
     let emulated = |name, file| {
         black_box(name, file)
@@ -156,6 +164,8 @@ fn under_qemu(root: &Path) -> [Step; 3] {
     [
         Step::new("arm64 unit tests", &unit_tests)
             .args(&[format!("target.{triple}.runner = ['sh', '-c', '{script}']")])
+            .args(&["--"])
+            .args(&MADVISE_TESTS.map(|test| format!("--skip={test}")))
             .env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Processor::ARM64.tool("gcc"))
             .needs(&[&ARM64]),
         // Not those with reloads, in which the server starts a program.
@@ -182,6 +192,15 @@ mod tests {
         }
         let seed = ("OXKEEPER_SEED", "4711".into());
         assert!(steps.iter().all(|step| step.environment.contains(&seed)));
+    }
+
+    #[test]
+    fn the_whole_black_box_runs_all_its_cases() {
+        let all = ("OXKEEPER_CASES", "all".into());
+        for step in steps(&workspace(), 1).unwrap() {
+            let is_black_box = step.name.starts_with(black_box::PREFIX);
+            assert!(!is_black_box || step.environment.contains(&all), "{}", step.name);
+        }
     }
 
     #[test]
