@@ -72,6 +72,11 @@ static void end_string(int rc, const char *value, const void *data)
     (void)data;
     count(rc, value != NULL);
 }
+static void end_multi(int rc, const void *results)
+{
+    free((void *)results);
+    count(rc, 0);
+}
 static void end_acl(int rc, struct ACL_vector *acl, struct Stat *stat, const void *data)
 {
     (void)data;
@@ -119,9 +124,6 @@ static void until(const int *number, int wanted, const char *what)
         say("waited in vain for %s: %d of %d", what, reached, wanted);
 }
 
-static zoo_op_t ops[2];
-static zoo_op_result_t results[2];
-
 static int issue(const char *what)
 {
     issued++;
@@ -144,9 +146,16 @@ static int issue(const char *what)
     if (strcmp(what, "auth") == 0)
         return zoo_add_auth(zh, "digest", "a:b", 3, end_void, NULL);
     if (strcmp(what, "multi") == 0) {
+        /* The library writes to the results until the completion, so each multi has its own. */
+        zoo_op_result_t *results = calloc(2, sizeof *results);
+        zoo_op_t ops[2];
+        int rc;
         zoo_create_op_init(&ops[0], "/x", "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, NULL, 0);
         zoo_delete_op_init(&ops[1], "/x", -1);
-        return zoo_amulti(zh, 2, ops, results, end_void, NULL);
+        rc = zoo_amulti(zh, 2, ops, results, end_multi, results);
+        if (rc != ZOK)
+            free(results);
+        return rc;
     }
     return 1;
 }

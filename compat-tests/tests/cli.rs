@@ -735,8 +735,8 @@ fn top_shows_two_servers() {
             text.lines().rfind(|line| line.starts_with("/somewhere ")).map_or(Vec::new(), |line| {
                 line.split_whitespace().skip(1).filter_map(|rate| rate.parse().ok()).collect()
             });
-        if rates.len() == 2 && rates.iter().all(|rate| *rate > 0.0) {
-            assert!(rates[0] > rates[1], "fifty reads and two writes: {text}");
+        // Fifty reads and two writes; an early picture may have only the first of each.
+        if matches!(rates[..], [reads, writes] if reads > writes && writes > 0.0) {
             return Ok((code, text));
         }
         Err(text)

@@ -2,7 +2,9 @@ import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.io.PrintStream;
+import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
+import java.util.Queue;
 import org.apache.zookeeper.ZooKeeperMain;
 
 /**
@@ -28,8 +30,32 @@ public class WholeLines extends OutputStream {
         }
     }
 
+    /**
+     * Waits until every queued event is printed. The thread that prints them is a daemon, so the end of
+     * the JVM would otherwise cut off the last ones in some runs and not in others.
+     */
+    private static void awaitEvents() {
+        try {
+            Class<?> eventThread = Class.forName("org.apache.zookeeper.ClientCnxn$EventThread");
+            Field queue = eventThread.getDeclaredField("waitingEvents");
+            queue.setAccessible(true);
+            for (Thread thread : Thread.getAllStackTraces().keySet()) {
+                while (eventThread.isInstance(thread) && isBusy(thread, (Queue<?>) queue.get(thread))) {
+                    thread.join(10);
+                }
+            }
+        } catch (ReflectiveOperationException | InterruptedException error) {
+            throw new IllegalStateException(error);
+        }
+    }
+
+    private static boolean isBusy(Thread thread, Queue<?> events) {
+        return thread.isAlive() && (!events.isEmpty() || thread.getState() != Thread.State.WAITING);
+    }
+
     public static void main(String[] args) throws Exception {
         install();
+        Runtime.getRuntime().addShutdownHook(new Thread(WholeLines::awaitEvents));
         ZooKeeperMain.main(args);
     }
 }

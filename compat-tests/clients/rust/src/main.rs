@@ -378,7 +378,14 @@ async fn moved(client: &Client, server: &str) {
         .create("/mine", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all()))
         .await
         .expect("create");
+    let mut state = first.state_watcher();
     let session = first.into_session();
+    // The task of the first client outlives it. If that task saw its connection closed for the
+    // second client, it would reconnect and take the session back.
+    soon("the end of the first client", async {
+        while state.changed().await != SessionState::Closed {}
+    })
+    .await;
     let second = Client::connector().with_session(session).connect(server).await.expect("attach");
     told("ephemerals", second.list_ephemerals("/").await, |names| sorted(names));
     let (_, watcher) = client.check_and_watch_stat("/mine").await.expect("watch");
