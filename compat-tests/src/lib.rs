@@ -32,5 +32,6 @@ pub mod small_disk;
 pub mod subject;
 pub mod tools;
 pub mod verdict;
+mod waking_main;
 pub mod wire;
 pub mod writer;

@@ -13,6 +13,8 @@ use std::time::Duration;
 pub use oxkeeper_testkit::TemporaryDirectory;
 use oxkeeper_testkit::{ChildGuard, Wait};
 
+use crate::waking_main;
+
 /// Which server to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Subject {
@@ -291,8 +293,13 @@ impl Server {
                     workspace().join("compat-tests/java/logback-info.xml").display()
                 ));
             }
-            command.arg("-cp").arg(class_path);
-            command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
+            let main = if self.subject == Subject::Java38 {
+                class_path += &format!(":{}", waking_main::directory().display());
+                waking_main::CLASS
+            } else {
+                "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+            };
+            command.args(["-cp", &class_path, main]);
         }
         command
             .current_dir(&self.directory)
@@ -418,6 +425,22 @@ impl Drop for Server {
         self.kill();
         self.owned.take();
     }
+}
+
+/// Runs a scenario in which a client connects while a standalone server starts. On Java it is tried
+/// up to three times, on Oxkeeper once.
+///
+/// Java accepts connections before it has a database. Closing one of those fails with a
+/// `NullPointerException` and leaves the socket open. The client then waits for an answer until its
+/// session has expired.
+pub fn across_a_start<T>(is_java: bool, scenario: impl Fn() -> T) -> T {
+    let spare_tries = if is_java { 2 } else { 0 };
+    (0..spare_tries)
+        .find_map(|_| {
+            let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(&scenario));
+            outcome.inspect_err(|_| println!("Java's reference is tried again")).ok()
+        })
+        .unwrap_or_else(&scenario)
 }
 
 /// Returns whether `srvr` shows a mode.

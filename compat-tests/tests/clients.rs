@@ -18,7 +18,7 @@ use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use oxkeeper_compat_tests::subject::free_port;
+use oxkeeper_compat_tests::subject::{across_a_start, free_port};
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory, Wait};
 
 /// Time limit of a client program.
@@ -156,10 +156,8 @@ impl Server {
         let mut command = self.subject.command(&self.scratch.path.join("zoo.cfg"));
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("server log")).stderr(log);
         let mut running = ChildGuard::spawn(command.current_dir(&self.scratch.path));
-        // Polls slowly: a Java server that is queried during its start sometimes leaves another
-        // connection unanswered.
         let what = format!("an answer of {:?}; see {}", self.subject, self.log.display());
-        Wait::USUAL.every(Duration::from_secs(1)).until(what, || {
+        Wait::USUAL.every(Duration::from_millis(200)).until(what, || {
             if let Some(status) = running.try_wait().expect("wait for a server") {
                 panic!("{:?} ended with {status}; see {}", self.subject, self.log.display());
             }
@@ -285,15 +283,18 @@ fn difference(reference: &str, subject: &str) -> Option<String> {
     Some(format!("line {} (- reference, + subject):\n{text}", at + 1))
 }
 
-/// Runs a client on a new server of each kind and compares the transcripts.
+/// Runs a client on a new server of each kind and compares the transcripts. Most clients have
+/// the server restarted, so Java's reference may be tried again.
 fn same_on_both(name: &str, run: impl Fn(&mut Server) -> String) {
     let transcripts = Subject::pair().map(|subject| {
-        let mut server = Server::new(subject, name);
-        let transcript = run(&mut server);
-        if server.running.is_some() {
-            server.stop();
-        }
-        transcript
+        across_a_start(subject != Subject::Oxkeeper, || {
+            let mut server = Server::new(subject, name);
+            let transcript = run(&mut server);
+            if server.running.is_some() {
+                server.stop();
+            }
+            transcript
+        })
     });
     // Two short transcripts could be equal by mistake.
     assert!(

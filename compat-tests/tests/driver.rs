@@ -11,7 +11,7 @@ use std::time::Duration;
 use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, ReadOp, State, TableKind, WatchesToRemove,
 };
-use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, across_a_start};
 use oxkeeper_driver::{Acl, Builder, Error, Event, MultiOutcome, ZooKeeper};
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
@@ -486,19 +486,27 @@ fn watches_behave_the_same_on_both_with_and_without_a_connection() {
 #[test]
 fn clients_reconnect_to_a_restarted_server() {
     for subject in SUBJECTS {
-        let mut server = Server::start(subject, &options());
-        let (zookeeper, events) = connect(&server.address().to_string());
-        zookeeper.create("/e", None, &Acl::open(), CreateMode::EPHEMERAL, -1).expect("it is new");
-        let session = zookeeper.handle().session();
-        server.kill();
-        assert_eq!(next(&events).state, State::Connecting);
-        assert!(matches!(zookeeper.get("/e", false), Err(Error::Code(ErrorCode::CONNECTION_LOSS))));
-        server.restart();
-        assert_eq!(next(&events).state, State::Connected, "{subject}");
-        assert_eq!(zookeeper.handle().session(), session);
-        let (_, stat) = zookeeper.get("/e", false).expect("the session is open");
-        assert_eq!(stat.ephemeral_owner, session.0.0);
-        zookeeper.close();
+        // Java's reference may be tried again.
+        across_a_start(subject != Subject::Oxkeeper, || {
+            let mut server = Server::start(subject, &options());
+            let (zookeeper, events) = connect(&server.address().to_string());
+            zookeeper
+                .create("/e", None, &Acl::open(), CreateMode::EPHEMERAL, -1)
+                .expect("it is new");
+            let session = zookeeper.handle().session();
+            server.kill();
+            assert_eq!(next(&events).state, State::Connecting);
+            assert!(matches!(
+                zookeeper.get("/e", false),
+                Err(Error::Code(ErrorCode::CONNECTION_LOSS))
+            ));
+            server.restart();
+            assert_eq!(next(&events).state, State::Connected, "{subject}");
+            assert_eq!(zookeeper.handle().session(), session);
+            let (_, stat) = zookeeper.get("/e", false).expect("the session is open");
+            assert_eq!(stat.ephemeral_owner, session.0.0);
+            zookeeper.close();
+        });
     }
 }
 
