@@ -416,7 +416,7 @@ impl Client {
             sessions_end |= matches!(op, Op::CloseSession);
             self.model.apply(&op, None);
         }
-        if sessions_end {
+        if sessions_end || self.may_have_closed(&found) {
             self.session = None;
         }
         self.unanswered.clear();
@@ -437,6 +437,17 @@ impl Client {
             );
         }
         self.model.zxids = found.zxids;
+    }
+
+    /// Returns whether the writes without a reply end with a close that would have left the subtree
+    /// as it is. Such a session has no ephemerals, so the client can go on with a new one.
+    fn may_have_closed(&self, found: &Found) -> bool {
+        let mut model = self.model.clone();
+        for (_, op) in &self.unanswered {
+            model.apply(op, None);
+        }
+        matches!(self.unanswered.back(), Some((_, Op::CloseSession)))
+            && Found::of(&model) == found.without_zxids()
     }
 }
 
