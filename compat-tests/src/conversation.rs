@@ -205,6 +205,11 @@ impl Conversation {
     pub fn finish(&mut self) {
         self.transcript.push("(end)".to_owned());
         let mark = self.transcript.len();
+        // A server that has stopped answering on some connections may still answer on new ones.
+        if self.is_lost() {
+            self.connections.clear();
+        }
+        let missed = std::mem::take(&mut self.missing);
         for session in std::mem::take(&mut self.unfinished) {
             if self.missing >= MISSING_LIMIT {
                 break;
@@ -222,7 +227,15 @@ impl Conversation {
             self.ask(&name, &request::bare(op::CLOSE_SESSION));
             self.connections.remove(&name);
         }
+        self.missing += missed;
         self.transcript.truncate(mark);
+    }
+
+    /// Runs a part of a script without the [`interlude`](Self::interlude).
+    pub fn undisturbed(&mut self, part: impl FnOnce(&mut Self)) {
+        let interlude = std::mem::replace(&mut self.interlude, Box::new(|| {}));
+        part(self);
+        self.interlude = interlude;
     }
 
     /// Waits for one event that no request of this connection causes.

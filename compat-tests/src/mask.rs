@@ -14,21 +14,25 @@
 //! 7. The text of four-letter words: values by `four_letter`.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// When the first script began. A later one may see the times of nodes that this one has written.
+static STARTED_MS: LazyLock<i64> = LazyLock::new(wall_clock_ms);
 
 /// Replacements for values that differ between servers.
 #[derive(Clone, Default)]
 pub struct Names {
     base_zxid: i64,
     sessions: HashMap<i64, String>,
-    started_ms: i64,
     raw: bool,
 }
 
 impl Names {
     /// Masks zxids relative to the one at which the script began.
     pub fn new(base_zxid: i64) -> Names {
-        Names { base_zxid, sessions: HashMap::new(), started_ms: wall_clock_ms(), raw: false }
+        LazyLock::force(&STARTED_MS);
+        Names { base_zxid, sessions: HashMap::new(), raw: false }
     }
 
     /// Masks nothing: for two servers that read the same directory.
@@ -76,12 +80,12 @@ impl Names {
             (true, false) => "DIFFERENT",
             (false, _) => "",
         };
-        format!("ct {} mt {}{relation}", self.time(ctime), self.time(mtime))
+        format!("ct {} mt {}{relation}", Self::time(ctime), Self::time(mtime))
     }
 
-    fn time(&self, ms: i64) -> String {
+    fn time(ms: i64) -> String {
         const SLACK_MS: i64 = 600_000;
-        if ms >= self.started_ms - SLACK_MS && ms <= wall_clock_ms() + SLACK_MS {
+        if ms >= *STARTED_MS - SLACK_MS && ms <= wall_clock_ms() + SLACK_MS {
             "T".to_owned()
         } else {
             ms.to_string()

@@ -163,6 +163,7 @@ fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
 #[ignore = "waits for cargo xtask soak: downloads and builds the collectors' packages, for minutes"]
 fn the_collectors_themselves_read_ours_as_they_read_javas() {
     let options = Options::usual().line("4lw.commands.whitelist", "*");
+    let port = free_port();
     let prometheus = options
         .clone()
         .line(
@@ -170,22 +171,26 @@ fn the_collectors_themselves_read_ours_as_they_read_javas() {
             "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
         )
         .line("metricsProvider.httpHost", "127.0.0.1")
-        .line("metricsProvider.httpPort", &free_port().to_string());
+        .line("metricsProvider.httpPort", &port.to_string());
     let theirs = under_use(Subject::Java39, &options);
-    let ours = [&options, &prometheus].map(|options| under_use(Subject::Oxkeeper, options));
+    let [plain, beside] = [&options, &prometheus].map(|it| under_use(Subject::Oxkeeper, it));
     for collector in ["telegraf", "opentelemetry"] {
         let program = program(collector);
         let expected = metrics(&program, &theirs);
         assert!(expected.len() > 10, "{expected:?}");
-        for server in &ours {
-            let found = metrics(&program, server);
-            let missing: Vec<&String> = expected.difference(&found).collect();
-            let more: Vec<&String> =
-                found.difference(&expected).filter(|line| !line.contains(".oxkeeper_")).collect();
-            assert!(
-                missing.is_empty() && more.is_empty(),
-                "{collector}: missing {missing:?}, more {more:?}"
-            );
+        let mut found = metrics(&program, &plain);
+        found.retain(|line| !is_added_metric(line.trim_start_matches("zookeeper.")));
+        assert_eq!(found, expected, "{collector}");
+        // Beside the provider, `mntr` has that provider's keys, too.
+        let found = metrics(&program, &beside);
+        let missing: Vec<&String> = expected.difference(&found).collect();
+        assert!(missing.is_empty(), "{collector}: {missing:?}");
+        let page = oxkeeper_compat_tests::http::get_at(([127, 0, 0, 1], port).into(), "/metrics");
+        let page = page.expect("the provider answers").text();
+        for line in found.difference(&expected) {
+            let name = line.trim_start_matches("zookeeper.").split(' ').next().expect("a name");
+            let is_of_provider = page.contains(&format!("\n{name} "));
+            assert!(is_added_metric(name) || is_of_provider, "{collector}: {line}");
         }
     }
 }

@@ -122,7 +122,17 @@ fn java_reads_what_oxkeeper_left() {
 #[test]
 #[ignore = "waits for cargo xtask soak: read by 3.8.0"]
 fn java_38_reads_what_oxkeeper_left() {
-    compare(Subject::Oxkeeper, STATES.iter(), Subject::Oxkeeper, Subject::Java38);
+    let is_empty_log = |state: &&State| state.name == "last log empty";
+    let others = STATES.iter().filter(|state| !is_empty_log(state));
+    compare(Subject::Oxkeeper, others, Subject::Oxkeeper, Subject::Java38);
+
+    // The test adds the empty file. Unlike 3.9.6, this version refuses it among its own files, too.
+    for maker in [Subject::Oxkeeper, Subject::Java38] {
+        let (state, directory) = (STATES.iter().find(is_empty_log), TemporaryDirectory::new());
+        (state.expect("a state").make)(maker, &directory.path);
+        let (outcome, log) = read(Subject::Java38, &Options::usual(), &directory.path);
+        assert!(outcome == StartOutcome::Refused(Some(1)), "{maker}: {log}");
+    }
 }
 
 /// Java neither minds the record of the log directory nor keeps it up to date.

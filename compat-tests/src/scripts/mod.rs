@@ -182,6 +182,12 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
             "session: close",
             "session: close, without the list of ephemerals",
             "session: expiry",
+            "session: expiry, without the list of ephemerals",
+            "session: ephemerals of the dead",
+            "reaping: containers",
+            "reaping: containers that were never used",
+            "reaping: TTL nodes",
+            "reaping: what stays",
             "nodes: pipelined",
             "multi: events",
             "access: delivery of events",
@@ -246,9 +252,5 @@ pub const UNLIKE_38: &[(&str, &[&str])] = &[
             "access: valid and invalid lists without digest",
             "access: ip ranges",
         ],
-    ),
-    (
-        "the child counter of the root depends on the differences above",
-        &["paths: special nodes", "nodes: reads", "multi: reads"],
     ),
 ];

@@ -102,6 +102,12 @@ fn quota(client: &mut Conversation) {
         stats(client, "/q");
         client.remove_tree("a", "/zookeeper/quota/q");
     }
+    client.undisturbed(nested_quotas);
+}
+
+/// The outer quota does not count what is written below the inner one. A reload counts the whole
+/// subtree anew, as a restart of either server does, so none may happen here.
+fn nested_quotas(client: &mut Conversation) {
     client.note("nested quotas: the longest path applies");
     client.ask("a", &request::create("/q", ""));
     client.ask("a", &request::create("/q/in", ""));
@@ -148,15 +154,22 @@ fn quota_texts(client: &mut Conversation) {
             client.ask("a", &request::create(path, "data"));
             stats(client, "/q");
         }
-        client.note("the stats node as the client left it");
-        client.ask(
-            "a",
-            &request::set_data("/zookeeper/quota/q/zookeeper_stats", Some(b"count=7,bytes=7"), -1),
-        );
-        client.ask("a", &request::create("/q/4", "data"));
-        stats(client, "/q");
-        client.remove_tree("a", "/q");
-        client.remove_tree("a", "/zookeeper/quota/q");
+        // A reload would count the usage anew.
+        client.undisturbed(|client| {
+            client.note("the stats node as the client left it");
+            client.ask(
+                "a",
+                &request::set_data(
+                    "/zookeeper/quota/q/zookeeper_stats",
+                    Some(b"count=7,bytes=7"),
+                    -1,
+                ),
+            );
+            client.ask("a", &request::create("/q/4", "data"));
+            stats(client, "/q");
+            client.remove_tree("a", "/q");
+            client.remove_tree("a", "/zookeeper/quota/q");
+        });
     }
 }
 
