@@ -9,7 +9,6 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::{Rng, TIMEOUT, Wait, seed};
@@ -17,7 +16,7 @@ use oxkeeper_testkit::{Rng, TIMEOUT, Wait, seed};
 use crate::connection::Connection;
 use crate::load::header;
 use crate::subject::{
-    Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, workspace,
+    Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, free_port, workspace,
 };
 use crate::wire::{Reader, Request, op, request};
 
@@ -126,15 +125,11 @@ pub struct Site {
 impl Site {
     /// Chooses loopback addresses that no other ensemble uses, so that every port is free.
     pub fn loopback(members: usize) -> Site {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let process = std::process::id();
-        let ensemble = NEXT.fetch_add(1, Ordering::Relaxed) % 17;
-        let host = |member: usize| {
-            // Three digits each, so that texts with addresses have the same length in all
-            // ensembles.
-            let last = 100 + ensemble * 9 + member as u32 + 1;
-            Ipv4Addr::new(127, (1 + process / 250 % 250) as u8, (process % 250) as u8, last as u8)
-        };
+        // The port serves only as a number that no other test has, in any process.
+        let number = free_port();
+        // Three digits each, so that texts with addresses have the same length in all ensembles.
+        let [second, third] = [number / 150, number].map(|part| 100 + (part % 150) as u8);
+        let host = |member: usize| Ipv4Addr::new(127, second, third, 101 + member as u8);
         Site { hosts: (0..members).map(host).collect(), namespaces: vec![None; members] }
     }
 }

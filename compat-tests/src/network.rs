@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -17,10 +18,12 @@ use oxkeeper_testkit::ChildGuard;
 use crate::ensemble::Site;
 use crate::subject::workspace;
 
+/// Second octets of the subnets of 10.0.0.0/8 that networks use.
+const NETS: Range<u8> = 128..228;
+
 /// The namespaces and links; dropping the value removes them.
 pub struct Network {
-    name: String,
-    /// Second octet of all addresses.
+    /// Second octet of all addresses, and part of all names.
     net: u8,
     members: usize,
     cut: BTreeSet<(usize, usize)>,
@@ -53,18 +56,41 @@ fn ip(line: &str) {
     run(&words);
 }
 
+fn router_of(net: u8) -> String {
+    format!("ox{net}r")
+}
+
+/// Reserves the first free subnet by creating its router's namespace, which only one caller can do.
+/// A subnet is not free if the machine uses it, or if a killed test has left its network behind.
+fn reserve(nets: impl Iterator<Item = u8>) -> u8 {
+    let mut refusal = "the machine has routes into all".to_owned();
+    for net in nets {
+        if run(&["ip", "route", "show", "root", &format!("10.{net}.0.0/16")]).is_empty() {
+            let added = Command::new("ip").args(["netns", "add", &router_of(net)]).output();
+            let added = added.expect("ip has just run");
+            if added.status.success() {
+                return net;
+            }
+            refusal = String::from_utf8_lossy(&added.stderr).trim().to_owned();
+        }
+    }
+    panic!("no subnet is free: {refusal} (root is needed)");
+}
+
 impl Network {
     /// # Panics
     /// Without root.
     pub fn new(members: usize) -> Network {
+        // Each search begins elsewhere, so that the last connections of one test do not reach the
+        // members of the next.
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let process = std::process::id();
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        // The subnets are 10.128 to 10.227. Two processes choose the same one in one of a hundred
-        // cases, and `ip` then fails.
-        let net = 128 + ((process + number * 37) % 100) as u8;
+        let first = (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) as usize;
+        Network::in_one_of(NETS.cycle().skip(first % NETS.len()).take(NETS.len()), members)
+    }
+
+    fn in_one_of(nets: impl Iterator<Item = u8>, members: usize) -> Network {
+        let net = reserve(nets);
         let network = Network {
-            name: format!("ox{process}x{number}"),
             net,
             members,
             cut: BTreeSet::new(),
@@ -73,7 +99,6 @@ impl Network {
             delay: None,
         };
         let router = network.router();
-        ip(&format!("netns add {router}"));
         ip(&format!("-n {router} link set lo up"));
         run(&[
             "ip",
@@ -107,11 +132,11 @@ impl Network {
     }
 
     fn router(&self) -> String {
-        format!("{}r", self.name)
+        router_of(self.net)
     }
 
     fn namespace(&self, index: usize) -> String {
-        format!("{}m{}", self.name, index + 1)
+        format!("ox{}m{}", self.net, index + 1)
     }
 
     fn host(&self, index: usize) -> Ipv4Addr {
@@ -322,12 +347,12 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         self.delay = None;
-        // Deleting the namespaces deletes the devices. Errors are ignored, since a panic here would
-        // hide the first failure.
+        // Errors are ignored, since a panic here would hide the first failure. The router's
+        // namespace goes last: from then on, the names may belong to another test.
+        let _ = Command::new("ip").args(["link", "del", &format!("ox{}out", self.net)]).output();
         for name in (0..self.members).map(|index| self.namespace(index)).chain([self.router()]) {
             let _ = Command::new("ip").args(["netns", "del", &name]).output();
         }
-        let _ = Command::new("ip").args(["link", "del", &format!("ox{}out", self.net)]).output();
     }
 }
 
@@ -335,7 +360,19 @@ impl Drop for Network {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::Network;
+    use super::{NETS, Network, ip, reserve, router_of};
+
+    #[test]
+    fn a_subnet_in_use_is_skipped() {
+        let live = Network::new(1);
+        // It has no route yet, like a network that another process is just building.
+        let reserved = reserve(NETS);
+        let other = Network::in_one_of([live.net, reserved].into_iter().chain(NETS), 1);
+        ip(&format!("netns del {}", router_of(reserved)));
+        assert!(![live.net, reserved].contains(&other.net));
+        drop(other);
+        ip(&format!("link show ox{}out", live.net));
+    }
 
     #[test]
     fn a_majority_needs_links_in_both_directions() {

@@ -431,6 +431,8 @@ fn a_member_is_reached_at_its_reachable_address() {
 fn silent_port(host: Ipv4Addr, port: u16) -> (socket2::Socket, TcpStream) {
     let silent =
         socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    // Closed connections of an earlier test may still linger on this address.
+    silent.set_reuse_address(true).expect("a socket");
     silent.bind(&SocketAddr::from((host, port)).into()).expect("the address is unused");
     silent.listen(0).expect("listens");
     let queued = TcpStream::connect((host, port)).expect("the first is taken");

@@ -126,7 +126,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
 /// Returns the steps that CI runs.
 pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     let helpers = Step::tests(&format!("{PREFIX}helpers"), scope, PACKAGE, Programs::Library);
-    let mut steps = vec![helpers.needs(&[&JAVA, &KILL]).after(&[RELEASE_BUILD])];
+    let mut steps = vec![helpers.needs(&[&JAVA, &KILL, &NETWORK]).after(&[RELEASE_BUILD])];
     for file in files(root)? {
         let mut step = step(&file, scope);
         if has(&file, DebugServer) {
