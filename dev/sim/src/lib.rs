@@ -15,6 +15,7 @@
 
 #![forbid(unsafe_code)]
 
+mod ambiguity;
 mod asked;
 mod client;
 mod clock;

@@ -77,16 +77,6 @@ pub struct Start {
     pub mismatches: usize,
 }
 
-/// Returns whether a directory looks damaged after a mere power cut. If the cut keeps the second
-/// sector of a batch and loses the first, with only five bytes of the batch in it, the log looks as
-/// if one byte of a checksum was zeroed, and the server must refuse it.
-pub fn is_undecidable(reason: &str) -> bool {
-    let offset = reason
-        .split_once("(its checksum does not fit) at offset ")
-        .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
-    offset.is_some_and(|offset| offset % 512 == 512 - 5)
-}
-
 pub fn tree_options() -> TreeOptions {
     TreeOptions { extended_types: true, ..TreeOptions::default() }
 }

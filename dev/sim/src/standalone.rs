@@ -1,10 +1,11 @@
 //! The world of a standalone server: clients that write, and disks and power that fail; all from
 //! one seed.
 
+use crate::ambiguity::is_undecidable;
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::hearing::Hearing;
-use crate::machine::{Death, FRONTS, Seen, draw_slices, is_undecidable};
+use crate::machine::{Death, FRONTS, Seen, draw_slices};
 use crate::model::KeeperCounts;
 use crate::oracle::Oracle;
 use crate::process::Process;
@@ -244,7 +245,7 @@ impl Standalone {
                     self.report.starts += 1;
                     return true;
                 }
-                Err(Death::Damaged(reason)) if is_undecidable(&reason) => {
+                Err(Death::Damaged(reason)) if is_undecidable(&self.disk, &reason) => {
                     self.report.undecided += 1;
                     return false;
                 }

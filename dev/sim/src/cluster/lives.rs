@@ -137,7 +137,8 @@ impl Cluster {
                     return;
                 }
                 Err(Death::Damaged(reason))
-                    if is_undecidable(&reason) && !self.can_be_emptied() =>
+                    if is_undecidable(&self.hosts[host].disk, &reason)
+                        && !self.can_be_emptied() =>
                 {
                     self.is_undecided = true;
                     return;
@@ -145,7 +146,7 @@ impl Cluster {
                 Err(Death::Damaged(reason)) => {
                     let may_be = self.hosts[host].is_rotten
                         || self.hosts[host].is_odd
-                        || is_undecidable(&reason);
+                        || is_undecidable(&self.hosts[host].disk, &reason);
                     assert!(
                         may_be,
                         "seed {seed}: nothing rots here, and yet member {host}: {reason}"
