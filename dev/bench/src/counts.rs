@@ -87,6 +87,12 @@ const COUNTED: &[Counted] = &[
 /// paths.
 const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n";
 
+/// Leaves out the spinning on a taken lock. Valgrind runs one thread at a time, so the holder cannot
+/// release it meanwhile, and the scheduler decides how often these 500 instructions are spent.
+const WITHOUT_SPINNING: &str = "'--toggle-collect=*::lock_contended' \
+                                '--toggle-collect=*::read_contended' \
+                                '--toggle-collect=*::write_contended' --collect-atstart=yes";
+
 /// Increase, in percent, from which a comparison fails.
 const MOST_PERCENT_MORE: f64 = 10.0;
 
@@ -141,7 +147,7 @@ fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), St
 type Counts = Vec<(String, f64)>;
 
 fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
-    let server = Profiled::start(program, directory, settings, "", "")?;
+    let server = Profiled::start(program, directory, settings, "", WITHOUT_SPINNING)?;
     if settings == CLICKHOUSE {
         // A server ignores an option that it does not know.
         let flags = frame::read(op::GET_DATA, "/keeper/feature_flags", false);
