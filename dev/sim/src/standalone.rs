@@ -173,6 +173,12 @@ impl Standalone {
             if !self.step() {
                 return;
             }
+            // A server does work that is due at once. With a tick only now and then, and the
+            // smallest slices, clients would give up before their writes had a turn.
+            if let Some(process) = &mut self.process {
+                process.tick(self.now);
+                self.deliver_replies();
+            }
         }
         assert!(
             self.oracle.acknowledged > before,
