@@ -52,7 +52,7 @@ pub(crate) struct Leading {
     initial: Zxid,
     last_proposed: Zxid,
     learners: Learners,
-    /// The first link of each member in this term.
+    /// The first link of each learner in this term.
     first_links: BTreeMap<Sid, LinkId>,
     /// When the role ends unless the next phase is reached, milliseconds.
     deadline_ms: u64,

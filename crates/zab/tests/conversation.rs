@@ -1919,6 +1919,34 @@ fn one_of_two_voters_goes_on_alone_only_with_an_oracle() {
 
 // --- Reconfiguration ---
 
+/// The sessions of its clients belong to its first link.
+#[test]
+fn a_server_outside_the_configuration_is_known_when_it_returns() {
+    let mut server = established(500);
+    let mut first_link = |link: u64, sid: i64| {
+        let info = LearnerInfo {
+            sid: Some(sid),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_ours: true,
+            past: None,
+            takes_leases: false,
+        };
+        server.give(Input::LinkUp { link: LinkId(link) });
+        server.from(link, Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()));
+        let first = server.peer.first_link(LinkId(link));
+        server.give(Input::LinkDown { link: LinkId(link) });
+        first.0
+    };
+    assert_eq!([first_link(10, 9), first_link(11, 9)], [10, 10]);
+    // After a crowd of others, only new strangers are forgotten.
+    for number in 100..2000 {
+        assert_eq!(first_link(number, number as i64), number);
+    }
+    assert_eq!([first_link(12, 8), first_link(13, 8)], [12, 13]);
+    assert_eq!([first_link(14, 2), first_link(15, 2), first_link(16, 9)], [14, 14, 10]);
+}
+
 /// The others could otherwise form a quorum without what one server has committed alone.
 #[test]
 fn the_oracle_does_not_speak_for_a_proposed_configuration() {

@@ -15,6 +15,10 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 /// Epochs are the upper half of a zxid that is not negative.
 const MAX_EPOCH: i64 = i32::MAX as i64;
 
+/// Servers outside the configuration can name any number. So that they cannot fill the memory, a
+/// leader that knows so many servers remembers only further members.
+const MOST_FIRST_LINKS: usize = 1024;
+
 impl Leading {
     /// Takes a learner's first packet.
     pub(super) fn register(
@@ -29,8 +33,12 @@ impl Leading {
         }
         self.is_granted &= self.learners[at].is_observer;
         let learner = &mut self.learners[at];
-        // Others have no number that could be relied on.
-        if shared.config.members.contains_key(&learner.sid) {
+        // A server that is about to be added already has clients, and keeps this link when it
+        // becomes a member. Only Oxkeeper keeps clients from one link to the next.
+        let is_remembered = shared.config.members.contains_key(&learner.sid)
+            || self.first_links.contains_key(&learner.sid)
+            || learner.is_ours && self.first_links.len() < MOST_FIRST_LINKS;
+        if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }
         match self.phase {
