@@ -1,9 +1,9 @@
-//! The one outcome of a mere power cut on which a server must refuse to start.
+//! Recognises a log that a power cut alone has made look damaged, so that a server refuses it.
 //!
 //! A record may begin in the last bytes of a sector, so that only a part of its checksum lies
-//! there. If the cut loses that sector and keeps the next ones, and all lost bytes but one were zero
-//! anyway, the log looks as if that byte of an acknowledged record had rotted. ZooKeeper refuses
-//! such a log, too.
+//! there. If the cut loses that sector and keeps the next ones, and all lost bytes but one were
+//! zero anyway, the log looks as if that byte of an acknowledged record had rotted. ZooKeeper
+//! refuses such a log, too.
 
 use crate::layout;
 use oxkeeper_store::Disk;

@@ -15,8 +15,8 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 /// Epochs are the upper half of a zxid that is not negative.
 const MAX_EPOCH: i64 = i32::MAX as i64;
 
-/// Servers outside the configuration can name any number. So that they cannot fill the memory, a
-/// leader that knows so many servers remembers only further members.
+/// The size of `first_links` from which only members are added. A server outside the configuration
+/// can claim any server number, so the map would otherwise grow without bound.
 const MOST_FIRST_LINKS: usize = 1024;
 
 impl Leading {
@@ -33,8 +33,9 @@ impl Leading {
         }
         self.is_granted &= self.learners[at].is_observer;
         let learner = &mut self.learners[at];
-        // A server that is about to be added already has clients, and keeps this link when it
-        // becomes a member. Only Oxkeeper keeps clients from one link to the next.
+        // Sessions belong to a learner's first link. An Oxkeeper server outside the configuration
+        // is recorded, too: it serves clients, and a reconfiguration adds it without a new link. A
+        // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
         let is_remembered = shared.config.members.contains_key(&learner.sid)
             || self.first_links.contains_key(&learner.sid)
             || learner.is_ours && self.first_links.len() < MOST_FIRST_LINKS;
