@@ -16,7 +16,7 @@ use oxkeeper_compat_tests::four_letter::{Shape, WORDS, bytes, normalized};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::mask::{Names, session_password};
 use oxkeeper_compat_tests::subject::{
-    Subject, class_path, four_letter, free_port, target_directory,
+    Subject, class_path, four_letter, free_port, target_directory, workspace,
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_compat_tests::wire::{Request, Writer, acl, op, open, render_reply, request};
@@ -372,29 +372,33 @@ fn an_isolated_member_serves_readers_as_java_does() {
     run_cases("read-only server", cases, 1, |name, (members, local)| compare(name, members, local));
 }
 
-/// Returns the first lines of a program's output.
+/// Returns the lines of a client's output. They are sorted, since one thread prints events while
+/// another prints the rest.
 fn words_of(command: &mut Command) -> Vec<String> {
     let output = command
         .stdin(Stdio::null())
         .output()
         .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    // Log lines begin with a time.
     let text = String::from_utf8_lossy(&output.stdout).into_owned()
         + &String::from_utf8_lossy(&output.stderr);
+    // cli_mt prints an event and the end of its line apart, so this line can come between them.
+    let text = text.replace("Creating [", "\nCreating [");
+    // Log lines begin with a time.
     let is_wanted = |line: &&str| {
         !line.is_empty()
             && !line.starts_with(|c: char| c.is_ascii_digit())
             && !line.starts_with("time = ")
     };
-    text.lines().filter(is_wanted).map(str::to_owned).collect()
+    let mut lines: Vec<String> = text.lines().filter(is_wanted).map(str::to_owned).collect();
+    lines.sort();
+    lines
 }
 
 fn zk_cli(hosts: &str, words: &[&str]) -> Vec<String> {
     let mut command = short_lived_java(Subject::Java39);
     command.args(["-cp", &class_path(Subject::Java39)]);
-    words_of(
-        command.args(["org.apache.zookeeper.ZooKeeperMain", "-server", hosts, "-r"]).args(words),
-    )
+    command.arg(workspace().join("compat-tests/clients/zkcli/WholeLines.java"));
+    words_of(command.args(["-server", hosts, "-r"]).args(words))
 }
 
 fn cli_mt(hosts: &str, words: &str) -> Vec<String> {
@@ -450,4 +454,7 @@ fn real_clients_read_without_a_leader_and_find_one() {
         (expected.join().expect("the reference"), mine)
     });
     assert_eq!(theirs, mine);
+    for line in ["[zookeeper]", "Not a read-only call: /x", "Creating [/x] node (mode: 0)"] {
+        assert!(mine.iter().any(|printed| printed == line), "{line} is not in {mine:#?}");
+    }
 }
