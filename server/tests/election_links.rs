@@ -451,8 +451,8 @@ fn messages_that_nobody_takes_are_bounded() {
 
 #[test]
 fn a_port_that_is_taken_is_tried_again_and_then_the_server_stops() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let [port] = ports();
+    let taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
     for (more, attempts) in
         [("", 3), ("electionPortBindRetry=5\n", 5), ("electionPortBindRetry=-1\n", 3)]
     {

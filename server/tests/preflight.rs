@@ -3,6 +3,7 @@
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};
 use oxkeeper_server::preflight::{Finding, check_ports, check_security};
+use oxkeeper_testkit::ports::free_port;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
@@ -126,9 +127,9 @@ fn logins_that_a_start_refuses_are_found() {
 
 #[test]
 fn each_port_in_use_is_named() {
-    let taken: Vec<TcpListener> =
-        (0..5).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let port = |index: usize| taken[index].local_addr().unwrap().port();
+    let ports = [(); 5].map(|()| free_port().unwrap());
+    let taken = ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
+    let port = |index: usize| ports[index];
     let config = load(
         "ports",
         &format!(

@@ -313,10 +313,10 @@ fn a_close_directly_after_a_reply_is_detected() {
 
 #[test]
 fn a_refused_connection_is_reported() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = format!("127.0.0.1:{}", oxkeeper_testkit::ports::free_port().unwrap());
     let logged = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&logged);
-    let builder = Builder::new(&address.to_string(), 10_000)
+    let builder = Builder::new(&address, 10_000)
         .unwrap()
         .on_log(move |_, text| log.lock().unwrap().push(text.to_string()));
     let zookeeper = builder.start().unwrap();

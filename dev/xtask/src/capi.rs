@@ -271,9 +271,8 @@ impl BenchServer {
         let data = directory.join("data");
         let _ = fs::remove_dir_all(&data);
         fs::create_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-        let free = std::net::TcpListener::bind(("127.0.0.1", 0))
-            .and_then(|listener| listener.local_addr());
-        let address = free.map_err(|error| error.to_string())?;
+        let port = oxkeeper_testkit::ports::free_port().map_err(|error| error.to_string())?;
+        let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
         let configuration = directory.join("zoo.cfg");
         let text = format!(
             "dataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
