@@ -459,7 +459,9 @@ fn masked(text: &str) -> Vec<String> {
         .iter()
         .any(|word| line.contains(word))
     };
-    text.lines().filter(is_stable).map(str::to_owned).collect()
+    // One thread prints an event and the end of its line apart, and another can print this between.
+    let text = text.replace("_STATECreating [", "_STATE\nCreating [");
+    text.lines().filter(|line| !line.is_empty()).filter(is_stable).map(str::to_owned).collect()
 }
 
 /// Runs Debian's shell and load generator with our library, without recompiling them, and our
