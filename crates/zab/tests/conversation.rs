@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
-use oxkeeper_proto::{Mark, Milestone, Mutant, OpCode, SessionId, Standing, Zxid, mutant};
+use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Standing, Zxid};
 use oxkeeper_zab::packet::{
     self, Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Past, RequestData, encode_milestones,
 };
@@ -1012,6 +1012,8 @@ fn a_cut_names_the_transaction_that_stays() {
 #[test]
 #[cfg(debug_assertions)]
 fn each_mutant_of_histories_is_found() {
+    use oxkeeper_proto::{Mutant, mutant};
+
     let tests: [(Mutant, fn()); 3] = [
         (Mutant::CommittedGivenUp, a_learner_keeps_what_is_committed),
         (Mutant::HistoriesMixed, another_history_is_replaced_and_not_continued),
