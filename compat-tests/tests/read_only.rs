@@ -454,7 +454,7 @@ fn real_clients_read_without_a_leader_and_find_one() {
         (expected.join().expect("the reference"), mine)
     });
     assert_eq!(theirs, mine);
-    for line in ["[zookeeper]", "Not a read-only call: /x", "Creating [/x] node (mode: 0)"] {
+    for line in ["[zookeeper]", "Not a read-only call: /x", "[/x y]: rc = -119"] {
         assert!(mine.iter().any(|printed| printed == line), "{line} is not in {mine:#?}");
     }
 }
