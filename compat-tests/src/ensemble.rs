@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use oxkeeper_testkit::{Rng, TIMEOUT, Wait, seed};
@@ -358,25 +358,12 @@ impl Ensemble {
 
     /// Pauses a member with SIGSTOP, and waits until that has taken effect.
     pub fn pause(&self, index: usize) {
-        self.signal(index, "-STOP");
-        let status = format!("/proc/{}/status", self.members[index].server.process_id());
-        let state = || fs::read_to_string(&status).expect("the state of the process");
-        Wait::USUAL
-            .every(Duration::from_millis(1))
-            .until(format!("the pause of server {}", index + 1), || {
-                state().contains("\nState:\tT")
-            });
+        self.members[index].server.pause();
     }
 
     /// Resumes a paused member with SIGCONT.
     pub fn resume(&self, index: usize) {
-        self.signal(index, "-CONT");
-    }
-
-    fn signal(&self, index: usize, name: &str) {
-        let id = self.members[index].server.process_id().to_string();
-        let status = Command::new("kill").args([name, &id]).status().expect("kill runs");
-        assert!(status.success(), "kill {name} {id}");
+        self.members[index].server.resume();
     }
 
     /// Replaces a stopped member's program: another server takes over its directory, zoo.cfg and

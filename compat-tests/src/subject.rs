@@ -400,10 +400,29 @@ impl Server {
 
     /// Sends SIGTERM and waits until the process has ended.
     pub fn terminate(&mut self) -> ExitStatus {
-        let id = self.process_id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
-        assert!(sent.success(), "no process to stop");
+        self.signal("-TERM");
         self.wait_for_exit()
+    }
+
+    /// Pauses the process with SIGSTOP, and waits until that has taken effect.
+    pub fn pause(&self) {
+        self.signal("-STOP");
+        let status = format!("/proc/{}/status", self.process_id());
+        let state = || fs::read_to_string(&status).expect("the state of the process");
+        Wait::USUAL
+            .every(Duration::from_millis(1))
+            .until(format!("the pause of {}", self.subject), || state().contains("\nState:\tT"));
+    }
+
+    /// Resumes the paused process with SIGCONT.
+    pub fn resume(&self) {
+        self.signal("-CONT");
+    }
+
+    fn signal(&self, name: &str) {
+        let id = self.process_id().to_string();
+        let status = Command::new("kill").args([name, &id]).status().expect("kill runs");
+        assert!(status.success(), "kill {name} {id}");
     }
 
     /// Waits until the process ends by itself.

@@ -31,6 +31,22 @@ fn create_large_node(address: SocketAddr) {
     assert_eq!(error, 0);
 }
 
+/// Fills the disk while no snapshot is being written. That one would fail and give its space back.
+fn fill_between_snapshots(server: &Server, disk: &SmallDisk) {
+    server.wait_until("a moment without a snapshot", || {
+        server.pause();
+        let files = fs::read_dir(disk.path.join("data/version-2")).expect("the data directory");
+        let is_quiet = !files.map(|file| file.expect("a file").file_name()).any(|name| {
+            name.to_str().is_some_and(|name| name.starts_with("oxkeeper.tmp.snapshot."))
+        });
+        if is_quiet {
+            disk.fill();
+        }
+        server.resume();
+        is_quiet
+    });
+}
+
 #[test]
 fn a_full_disk_stops_only_writes() {
     let directory = TemporaryDirectory::new();
@@ -53,7 +69,7 @@ fn a_full_disk_stops_only_writes() {
     for round in 1..=3 {
         let refused = load.refused();
         load.run(address, |progress| {
-            disk.fill();
+            fill_between_snapshots(&server, &disk);
             server.wait_until("a refusal", || count(&server, NO_SPACE) >= round);
             wait_for_replies(progress, progress.load(Ordering::Relaxed) + 300);
         });
