@@ -152,9 +152,6 @@ pub struct Election {
     /// The last leader that has handed over, and its epoch. It says that it leads until its
     /// followers have hung up.
     departed: Option<(Sid, i64)>,
-    /// Servers without a vote that have asked for the leader while there was none: the round in
-    /// which each has asked, and its answer.
-    askers: BTreeMap<Sid, (i64, Bytes)>,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
@@ -204,7 +201,6 @@ impl Election {
             heard: BTreeMap::new(),
             refused: BTreeMap::new(),
             departed: None,
-            askers: BTreeMap::new(),
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
             is_urgent: false,
@@ -234,7 +230,6 @@ impl Election {
     /// Notes whether the connection with a server has ended. A server that was never connected is
     /// not gone: when an ensemble starts, its servers need time to appear.
     pub fn set_gone(&mut self, sid: Sid, gone: bool) {
-        self.askers.remove(&sid);
         if gone {
             self.gone.insert(sid);
         } else {
@@ -259,8 +254,8 @@ impl Election {
         self.departed = Some((leader, epoch));
     }
 
-    /// Sets whether clients wait for this election. An observer that has asked the voters before
-    /// they lost their leader learns the result only by asking again.
+    /// Sets whether clients wait for this election. An observer learns the result only by asking
+    /// again.
     pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
         self.is_urgent = is_urgent;
     }
@@ -511,7 +506,7 @@ impl Election {
             // leader gets no answer: two servers that answer such messages, as Java's do, write to
             // each other for ever.
             if notification.state == Some(PeerState::Looking) {
-                self.answer_asker(from, notification.election_epoch);
+                self.send(from, self.round);
             }
             return;
         }
@@ -550,29 +545,25 @@ impl Election {
             }
             Phase::Voting | Phase::Finalizing { .. } => {
                 if looks && notification.election_epoch < self.round && from != self.me {
-                    self.send(from, self.round);
+                    self.correct(from);
                 }
                 self.waiting.push_back((from, notification));
             }
         }
     }
 
-    /// Answers a server without a vote that looks for the leader in this round.
+    /// Tells a voter that its round is over, or that there is a better vote.
     ///
-    /// It replies to a vote of an earlier round, or to a worse one, with its own. If each reply were
-    /// answered again, as in Java, the two would write to each other at the speed of the network
-    /// until this server has a leader. Meanwhile the asker would not ask the other voters again,
-    /// because each notification restarts its wait. So a server without a leader does not repeat an
-    /// answer, and sends its decision unasked.
-    fn answer_asker(&mut self, to: Sid, round: i64) {
-        let message = self.encode(self.round);
-        if self.state() == PeerState::Looking {
-            let answer = (round, message.clone());
-            if self.askers.insert(to, answer.clone()) == Some(answer) {
-                return;
-            }
+    /// A server without a vote asks all voters again after the shortest wait instead. A voter learns
+    /// nothing from it and only repeats its answer, so the two would write to each other at the
+    /// speed of the network until the voter has a leader, as Java's servers do. Each answer also
+    /// restarts the wait, so the other voters, which may have a leader, would not be asked.
+    fn correct(&mut self, voter: Sid) {
+        if self.voters.contains(&self.me) {
+            self.send(voter, self.round);
+        } else {
+            self.wait_ms = self.options.min_notification_ms;
         }
-        self.outputs.push_back(ElectionOutput::Send { to, message });
     }
 
     /// Notes the history that a vote offers. A voter's own offer replaces the known one; what
@@ -665,7 +656,7 @@ impl Election {
             // The sender may have missed the better vote, because it did not look for a leader when
             // that came in. Java waits until one of the two notifies all again. The order is by
             // rank, so that of two servers that cannot agree only one answers.
-            self.send(from, self.round);
+            self.correct(from);
         }
         if !is_for_a_voter {
             // A member named only by the pending configuration proposes no candidate, and ignores

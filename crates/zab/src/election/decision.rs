@@ -49,9 +49,6 @@ impl Election {
             peer_epoch: vote.peer_epoch,
             election_epoch: vote.election_epoch,
         });
-        for to in std::mem::take(&mut self.askers).into_keys() {
-            self.send(to, self.round);
-        }
     }
 
     pub(super) fn is_refused(&self, vote: &Vote) -> bool {

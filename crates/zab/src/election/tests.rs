@@ -315,54 +315,6 @@ fn a_looking_server_is_answered_in_every_state() {
 }
 
 #[test]
-fn a_server_without_a_vote_gets_each_answer_once_and_then_the_decision() {
-    let mut election = looking(1, SOUND);
-    outputs(&mut election);
-    let ask = |election: &mut Election, round: i64| {
-        election.notification(1001, Sid(9), notification(Looking, 9, 0, round, 0));
-        sent(election)
-    };
-    let own = [(9, Looking, 1, SOUND.zxid, 1, 1)];
-    assert_eq!(ask(&mut election, 5), own);
-    assert_eq!(ask(&mut election, 5), []);
-    // In a new round, and on a new connection, the asker no longer has the answer.
-    assert_eq!(ask(&mut election, 6), own);
-    election.set_gone(Sid(9), false);
-    assert_eq!(ask(&mut election, 6), own);
-    election.notification(1001, Sid(2), notification(Looking, 2, SOUND.zxid, 1, 1));
-    outputs(&mut election);
-    assert_eq!(ask(&mut election, 6), [(9, Looking, 2, SOUND.zxid, 1, 1)]);
-    election.tick(1201);
-    assert!(matches!(election.poll(), Some(ElectionOutput::Elected { .. })));
-    let decision = [(9, Following, 2, SOUND.zxid, 1, 1)];
-    assert_eq!(sent(&mut election), decision);
-    assert_eq!([ask(&mut election, 6), ask(&mut election, 6)], [decision; 2]);
-}
-
-#[test]
-fn a_voter_of_an_earlier_round_does_not_keep_an_observer_from_asking_the_others() {
-    let mut observer = looking(9, SOUND);
-    observer.start(1000, SOUND);
-    // A leader that has handed over in order to stop takes no part in the next round.
-    let mut voter = looking(3, SOUND);
-    voter.stop();
-    let pass = |now_ms, from: &mut Election, to: &mut Election| {
-        for output in outputs(from) {
-            if let ElectionOutput::Send { to: receiver, message } = output
-                && receiver == to.me
-            {
-                to.receive(now_ms, from.me, &message).expect("our own bytes");
-            }
-        }
-    };
-    for now_ms in 1000..1100 {
-        pass(now_ms, &mut observer, &mut voter);
-        pass(now_ms, &mut voter, &mut observer);
-    }
-    assert_eq!(observer.next_timer_ms(), Some(1200));
-}
-
-#[test]
 fn a_leader_announces_its_vote_with_the_new_epoch() {
     let mut election = looking(3, SOUND);
     election.notification(1000, Sid(1), notification(Looking, 3, SOUND.zxid, 1, 1));
@@ -515,6 +467,24 @@ fn an_observer_offers_nothing_and_learns_who_leads() {
     }
     election.tick(1200);
     assert_eq!(elected(&mut election), Some((Observing, 2)));
+}
+
+#[test]
+fn an_observer_replies_to_no_voter_and_soon_asks_all_again() {
+    let mut election = looking(9, SOUND);
+    election.notification(1000, Sid(2), notification(Looking, 2, SOUND.zxid, 5, 1));
+    for now_ms in [1200, 1600, 2400] {
+        election.tick(now_ms);
+    }
+    outputs(&mut election);
+    assert_eq!(election.next_timer_ms(), Some(4000));
+    // A voter of an earlier round, and then one with a worse vote.
+    for (now_ms, round) in [(2500, 4), (3000, 5)] {
+        election.notification(now_ms, Sid(1), notification(Looking, 1, SOUND.zxid, round, 1));
+        assert_eq!(sent(&mut election), []);
+        election.tick(now_ms + 400);
+        assert_eq!(sent(&mut election), [1, 2, 3].map(|to| (to, Looking, 2, SOUND.zxid, 5, 1)));
+    }
 }
 
 #[test]
