@@ -11,7 +11,8 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_proto::{
-    InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, SessionId, WriteKind,
+    ControlKind, InternalKind, JuteError, OpCode, OpKind, ReadKind, Reader, Record, SessionId,
+    WriteKind,
 };
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -494,26 +495,77 @@ pub(crate) fn part_ops(mut body: &[u8]) -> impl Iterator<Item = OpCode> {
     #[inline]
     fn skip_part(op: OpCode, bytes: &[u8]) -> Option<&[u8]> {
         let rest = skip(bytes, 9)?;
-        if op == OpCode::SET_DATA {
-            return skip(rest, 0)?.get(4..);
+        let skip_create = |after_acl: usize| {
+            let (entries, mut rest) = skip(rest, 0)?.split_first_chunk()?;
+            for _ in 0..i32::from_be_bytes(*entries) {
+                rest = skip(skip(rest, 4)?, 0)?;
+            }
+            rest.get(after_acl..)
+        };
+        match op.kind()? {
+            OpKind::Write(kind) => match kind {
+                WriteKind::SetData => skip(rest, 0)?.get(4..),
+                WriteKind::Delete | WriteKind::CheckNotExists | WriteKind::RemoveRecursive => {
+                    rest.get(4..)
+                }
+                WriteKind::Create
+                | WriteKind::Create2
+                | WriteKind::CreateContainer
+                | WriteKind::CreateIfNotExists => skip_create(4),
+                WriteKind::CreateTtl => skip_create(12),
+                WriteKind::SetAcl
+                | WriteKind::Multi
+                | WriteKind::Reconfig
+                | WriteKind::KeeperMulti => None,
+            },
+            OpKind::Internal(InternalKind::Check) => rest.get(4..),
+            OpKind::Read(_) | OpKind::Control(_) | OpKind::Internal(_) => None,
         }
-        if matches!(
-            op,
-            OpCode::DELETE | OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::REMOVE_RECURSIVE
-        ) {
-            return rest.get(4..);
-        }
-        let (entries, mut rest) = skip(rest, 0)?.split_first_chunk()?;
-        for _ in 0..i32::from_be_bytes(*entries) {
-            rest = skip(skip(rest, 4)?, 0)?;
-        }
-        rest.get(if op == OpCode::CREATE_TTL { 12 } else { 4 }..)
     }
     std::iter::from_fn(move || {
         let op = OpCode(i32::from_be_bytes(*body.first_chunk()?));
         body = skip_part(op, body)?;
         Some(op)
     })
+}
+
+/// What the work for a request to the core grows with, beside its length. A short request that
+/// changes many znodes has to say so here, or it holds up the writes of other clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// Nothing: it changes one znode at most.
+    Fixed,
+    /// The number of its parts.
+    Parts,
+    /// The ephemerals of its session.
+    Ephemerals,
+    /// Its parts in Keeper's dialect, and the subtrees that they remove.
+    KeeperParts,
+}
+
+impl Work {
+    #[inline]
+    pub fn of(op: OpCode) -> Self {
+        match op.kind() {
+            Some(OpKind::Write(kind)) => match kind {
+                WriteKind::Create
+                | WriteKind::Create2
+                | WriteKind::CreateContainer
+                | WriteKind::CreateTtl
+                | WriteKind::Delete
+                | WriteKind::SetData
+                | WriteKind::SetAcl
+                | WriteKind::Reconfig => Self::Fixed,
+                WriteKind::Multi => Self::Parts,
+                WriteKind::KeeperMulti
+                | WriteKind::CheckNotExists
+                | WriteKind::CreateIfNotExists
+                | WriteKind::RemoveRecursive => Self::KeeperParts,
+            },
+            Some(OpKind::Control(ControlKind::CloseSession)) => Self::Ephemerals,
+            Some(OpKind::Read(_) | OpKind::Control(_) | OpKind::Internal(_)) | None => Self::Fixed,
+        }
+    }
 }
 
 /// Decodes a create within a multi.
@@ -618,5 +670,63 @@ mod tests {
         bytes.clear();
         bytes.int(3);
         assert_eq!(read_multi(&mut Reader::new(&bytes)).err(), Some(BadMulti::Unreadable));
+    }
+
+    /// Appends a part of a multi with random contents, and returns its operation.
+    fn random_part(out: &mut Vec<u8>, random: &mut fastrand::Rng) -> OpCode {
+        // The fields behind the path: data, ACL, flags, version or limit, and time to live.
+        let parts = [
+            (OpCode::CREATE, "daf"),
+            (OpCode::CREATE2, "daf"),
+            (OpCode::CREATE_CONTAINER, "daf"),
+            (OpCode::CREATE_IF_NOT_EXISTS, "daf"),
+            (OpCode::CREATE_TTL, "daft"),
+            (OpCode::SET_DATA, "dv"),
+            (OpCode::DELETE, "v"),
+            (OpCode::CHECK, "v"),
+            (OpCode::CHECK_NOT_EXISTS, "v"),
+            (OpCode::REMOVE_RECURSIVE, "v"),
+        ];
+        let (op, fields) = random.choice(parts).unwrap();
+        header(out, op.0, false);
+        out.ustring(Some(&"/p".repeat(random.usize(1..9))));
+        for field in fields.chars() {
+            match field {
+                'd' => out.buffer(random.bool().then_some(&[7; 40][..random.usize(..40)])),
+                'a' => {
+                    let entries = random.i32(0..4);
+                    out.int(entries);
+                    for _ in 0..entries {
+                        out.int(31);
+                        out.ustring(Some("digest"));
+                        out.ustring(Some(&"u".repeat(random.usize(..9))));
+                    }
+                }
+                'f' => out.int(if op == OpCode::CREATE_TTL { create_flags::LAST } else { 0 }),
+                'v' => out.int(random.i32(..)),
+                't' => out.long(1000),
+                _ => unreachable!(),
+            }
+        }
+        op
+    }
+
+    #[test]
+    fn the_parts_that_are_skipped_are_those_that_are_decoded() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..200 {
+            let (mut bytes, mut ops, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+            for _ in 0..random.usize(..8) {
+                ops.push(random_part(&mut bytes, &mut random));
+                ends.push(bytes.len());
+            }
+            header(&mut bytes, -1, true);
+            let decoded = KeeperWrite::read(OpCode::KEEPER_MULTI, &mut Reader::new(&bytes));
+            assert_eq!(decoded.unwrap().parts.len(), ops.len());
+            for length in 0..=bytes.len() {
+                let whole = ends.iter().filter(|end| **end <= length).count();
+                assert_eq!(part_ops(&bytes[..length]).collect::<Vec<_>>(), ops[..whole]);
+            }
+        }
     }
 }

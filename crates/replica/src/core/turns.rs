@@ -19,8 +19,7 @@
 
 use super::{Core, Input, Role, keeper};
 use crate::commits::BYTES_PER_ZNODE;
-use crate::request::{ConnId, Now, Write, part_ops};
-use oxkeeper_proto::OpCode;
+use crate::request::{ConnId, Now, Work, Write, part_ops};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
@@ -114,11 +113,11 @@ impl Core {
         match input {
             Input::Write(write) => {
                 self.turns.count > 0
-                    || write.op == OpCode::CLOSE_SESSION
-                    || write.op.is_keepers()
-                    || write.body.len()
-                        >= self.slices.heavy
-                            * if write.op == OpCode::MULTI { PART_BYTES } else { BYTES_PER_ZNODE }
+                    || match Work::of(write.op) {
+                        Work::Fixed => write.body.len() >= self.slices.heavy * BYTES_PER_ZNODE,
+                        Work::Parts => write.body.len() >= self.slices.heavy * PART_BYTES,
+                        Work::Ephemerals | Work::KeeperParts => true,
+                    }
             }
             Input::StillOpen { .. } => true,
             Input::Detach { .. } => self.turns.count > 0,
@@ -213,14 +212,15 @@ impl Core {
     }
 
     fn weight(&self, tree: &Tree, input: &Input) -> usize {
-        let of_write = |write: &Write| match write.op {
-            OpCode::MULTI => 1 + part_ops(&write.body).count() + write.body.len() / BYTES_PER_ZNODE,
-            // The request has a few bytes, so a front lets many of them into one turn.
-            OpCode::CLOSE_SESSION => 1 + 2 * self.ephemeral_count(tree, write.session),
-            op if op.is_keepers() => {
-                keeper::weight(tree, op, &write.body) + write.body.len() / BYTES_PER_ZNODE
+        let of_write = |write: &Write| {
+            let of_length = write.body.len() / BYTES_PER_ZNODE;
+            match Work::of(write.op) {
+                Work::Fixed => 1 + of_length,
+                Work::Parts => 1 + part_ops(&write.body).count() + of_length,
+                // The request has a few bytes, so a front lets many of them into one turn.
+                Work::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
+                Work::KeeperParts => keeper::weight(tree, write.op, &write.body) + of_length,
             }
-            _ => 1 + write.body.len() / BYTES_PER_ZNODE,
         };
         match input {
             Input::Write(write) => of_write(write),

@@ -6,7 +6,8 @@
 //! the connection is paused, so that no write follows it: the front then answers it like any other
 //! read, when the writes before it are done.
 
-use super::{Connection, Flow, Front, Outlets, Stage, Wait, forecast};
+use super::forecast::{self, Payload};
+use super::{Connection, Flow, Front, Outlets, Stage, Wait};
 use crate::frame::SHARED_FROM_BYTES;
 use crate::limits::Load;
 use crate::limits::unsent::Pressure;
@@ -116,14 +117,7 @@ impl Front {
     pub(super) fn reserve(&mut self, tree: &Tree, slot: u32, op: ReadKind, body: &[u8]) {
         let Connection { session, unanswered, .. } = &mut self.connections[slot as usize];
         // The writes in front of it may make a list longer than it is now.
-        let has_list = matches!(
-            op,
-            ReadKind::GetChildren
-                | ReadKind::GetChildren2
-                | ReadKind::MultiRead
-                | ReadKind::FilteredList
-                | ReadKind::KeeperMultiRead
-        );
+        let has_list = matches!(Payload::of(op.into()), Payload::Children | Payload::Parts);
         let growth_bytes = if has_list { unanswered.heavy_bytes } else { 0 };
         let reply_bytes = forecast::reply_bytes(tree, *session, op.into(), body) + growth_bytes;
         if body.len() + reply_bytes < RESERVED_FROM_BYTES {

@@ -3,7 +3,7 @@
 
 use crate::keeper::{KeeperWrite, read_reads};
 use crate::request::{MultiRequest, ReadRequest, read_multi};
-use oxkeeper_proto::{OpCode, Reader, SessionId};
+use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
 use oxkeeper_tree::Tree;
 
 /// Stands for the length of a reply that takes too long to find out.
@@ -65,36 +65,74 @@ fn plain_operations(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, 
     }
 }
 
+/// What can make a reply long. A read that does not say so here evades the budget for unsent bytes,
+/// and the rate limits for bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Payload {
+    /// The reply is always short.
+    None,
+    Data,
+    Children,
+    Acl,
+    Ephemerals,
+    /// The events of watches that are registered again.
+    Events,
+    /// The payloads of several reads.
+    Parts,
+}
+
+impl Payload {
+    #[inline]
+    pub fn of(op: OpCode) -> Self {
+        let Some(OpKind::Read(kind)) = op.kind() else { return Self::None };
+        match kind {
+            ReadKind::GetData => Self::Data,
+            // A filter may shorten the reply, and not the work for it.
+            ReadKind::GetChildren | ReadKind::GetChildren2 | ReadKind::FilteredList => {
+                Self::Children
+            }
+            ReadKind::GetAcl => Self::Acl,
+            ReadKind::GetEphemerals => Self::Ephemerals,
+            ReadKind::SetWatches | ReadKind::SetWatches2 => Self::Events,
+            ReadKind::MultiRead | ReadKind::KeeperMultiRead => Self::Parts,
+            ReadKind::Exists
+            | ReadKind::Ping
+            | ReadKind::CheckWatches
+            | ReadKind::RemoveWatches
+            | ReadKind::GetAllChildrenNumber
+            | ReadKind::AddWatch
+            | ReadKind::WhoAmI
+            | ReadKind::KeeperFlags => Self::None,
+        }
+    }
+}
+
 /// Returns the length of the data, names or ACL in the reply to one operation.
 pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
-    let bytes = match op {
-        OpCode::GET_DATA => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
-        // A filter may shorten the reply, and not the work for it.
-        OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST => {
-            tree.get(path).map(|node| tree.listed_bytes(node.id()))
-        }
-        OpCode::GET_ACL => tree.get(path).map(|node| {
+    let bytes = match Payload::of(op) {
+        Payload::Data => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
+        Payload::Children => tree.get(path).map(|node| tree.listed_bytes(node.id())),
+        Payload::Acl => tree.get(path).map(|node| {
             node.acl().iter().map(|entry| 12 + entry.scheme.len() + entry.id.len()).sum()
         }),
-        _ => None,
+        Payload::None | Payload::Ephemerals | Payload::Events | Payload::Parts => None,
     };
     bytes.unwrap_or(0)
 }
 
 /// Returns about how long the reply to a read is.
 pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
-    match op {
-        OpCode::GET_EPHEMERALS => {
+    match Payload::of(op) {
+        Payload::None => 0,
+        Payload::Ephemerals => {
             // All of them are looked at, whatever the prefix selects.
             let (count, path_bytes) = tree.ephemerals_of(session);
             4 * count + path_bytes
         }
-        OpCode::MULTI_READ | OpCode::KEEPER_MULTI_READ if body.len() > LONGEST_DECODED_BYTES => {
-            UNKNOWN_BYTES
-        }
         // Each short path may bring an event.
-        OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => 4 * body.len(),
-        _ => {
+        Payload::Events => 4 * body.len(),
+        Payload::Parts if body.len() > LONGEST_DECODED_BYTES => UNKNOWN_BYTES,
+        Payload::Data | Payload::Children | Payload::Acl | Payload::Parts => {
             let mut bytes = 0;
             operations(op, body, |op, path| bytes += payload_bytes(tree, op, path));
             bytes
