@@ -11,6 +11,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::request::{Identities, Now};
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 /// Connections that are listed for each measure, unless the question says otherwise.
@@ -96,21 +97,44 @@ impl Default for Selection {
     }
 }
 
+/// The parameter of a [`Selection`] that is wrong. Its text says what the parameter may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BadParameter {
+    /// `sort` names no [`Measure`].
+    Sort,
+    /// `limit` is no number.
+    Limit,
+    /// `session` is no session's id.
+    Session,
+}
+
+impl fmt::Display for BadParameter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Sort => "sort is cpu, requests, in, out, unsent, watches or ephemerals",
+            Self::Limit => "limit is a number of connections",
+            Self::Session => "session is an id such as 0x100000a2b3c0001",
+        })
+    }
+}
+
+impl std::error::Error for BadParameter {}
+
 impl Selection {
     /// Reads the parameters of a request. An empty one counts as missing.
     ///
     /// # Errors
-    /// A parameter is wrong. The text says what it may be.
-    pub fn parse<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Result<Self, &'static str> {
+    /// A parameter is wrong.
+    pub fn parse<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Result<Self, BadParameter> {
         let given = |key| parameter(key).map(str::trim).filter(|text| !text.is_empty());
         let mut selection = Self::default();
         if let Some(text) = given("sort") {
             let found = Measure::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
-            selection.sort =
-                found.ok_or("sort is cpu, requests, in, out, unsent, watches or ephemerals")?.0;
+            selection.sort = found.ok_or(BadParameter::Sort)?.0;
         }
         if let Some(text) = given("limit") {
-            selection.limit = text.parse().map_err(|_| "limit is a number of connections")?;
+            selection.limit = text.parse().map_err(|_| BadParameter::Limit)?;
         }
         if let Some(text) = given("session") {
             // ZooKeeper's commands print the id as a signed decimal number.
@@ -118,8 +142,7 @@ impl Selection {
                 Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
                 None => text.parse(),
             };
-            selection.session =
-                Some(SessionId(id.map_err(|_| "session is an id such as 0x100000a2b3c0001")?));
+            selection.session = Some(SessionId(id.map_err(|_| BadParameter::Session)?));
         }
         Ok(selection)
     }

@@ -13,6 +13,7 @@ use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
 use std::collections::VecDeque;
+use std::fmt;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -105,13 +106,13 @@ impl PacketQueue {
     /// # Errors
     /// One of them is a reconfiguration. Its packet tells the learner about new members, which a
     /// snapshot does not.
-    fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, &'static str> {
+    fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, MembersChanged> {
         let is_contained = |packet: &Packet| packet.zxid > Zxid::ZERO && packet.zxid <= through;
         let activates = |packet: &Packet| {
             matches!(packet.kind, PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE)
         };
         if self.packets.iter().any(|packet| is_contained(packet) && activates(packet)) {
-            return Err("the members have changed while a snapshot was taken for it");
+            return Err(MembersChanged);
         }
         let mut last = None;
         self.packets.retain(|packet| {
@@ -129,6 +130,19 @@ impl PacketQueue {
         Ok(last)
     }
 }
+
+/// A learner cannot continue from its snapshot, which contains a reconfiguration.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MembersChanged;
+
+impl fmt::Display for MembersChanged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the members have changed while a snapshot was taken for it")
+    }
+}
+
+impl std::error::Error for MembersChanged {}
 
 impl Link {
     /// `tracked_packets` is the length of the history that is logged at the end of the link, if
@@ -364,7 +378,7 @@ impl Link {
     ///
     /// # Errors
     /// The learner cannot continue from there.
-    pub fn end_synchronisation(&self, through: Zxid) -> Result<(), &'static str> {
+    pub fn end_synchronisation(&self, through: Zxid) -> Result<(), MembersChanged> {
         {
             let state = &mut *self.lock();
             state.contained = state.queue.drop_through(through)?;
@@ -548,6 +562,6 @@ mod tests {
         // A snapshot cannot replace the packet that activates a configuration.
         link.begin_synchronisation();
         link.push(&Packet::with_data(PacketKind::COMMITANDACTIVATE, at(7), data()));
-        assert!(link.end_synchronisation(at(7)).is_err());
+        assert_eq!(link.end_synchronisation(at(7)), Err(MembersChanged));
     }
 }

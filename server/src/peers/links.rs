@@ -163,7 +163,7 @@ impl Synchronisation {
             link.learner().map_or_else(|| "without a number".to_owned(), |sid| sid.0.to_string());
         let outcome = self.send().and_then(|served| match link.end_synchronisation(served.last) {
             Ok(()) => Ok(served),
-            Err(reason) => Err(SyncError::Files(reason.to_owned())),
+            Err(reason) => Err(SyncError::Files(reason.to_string())),
         });
         match outcome {
             Ok(Served { plan, .. }) => {

@@ -52,7 +52,7 @@ impl Views {
             Ok(selection) => (200, self.selected_clients(selection)),
             Err(error) => {
                 let mut json = Json::default();
-                json.object(|json| json.key("error").text(error));
+                json.object(|json| json.key("error").text(&error.to_string()));
                 (400, json.into_text())
             }
         };
