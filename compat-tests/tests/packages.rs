@@ -786,7 +786,14 @@ fn serves_as_a_service(root: &Root, port: u16) {
          restart oxkeeper",
     );
     let pid = root.property("MainPID");
-    std::thread::sleep(Duration::from_secs(5));
+    let last_sign = || {
+        let micros = root.property("WatchdogTimestampMonotonic").parse();
+        Duration::from_micros(micros.expect("a time"))
+    };
+    let first_sign = last_sign();
+    root.until("signs of life come for more than twice the watchdog's time", || {
+        last_sign() > first_sign + Duration::from_secs(5)
+    });
     assert_eq!(
         (root.property("MainPID"), root.property("NRestarts").as_str()),
         (pid.clone(), "0"),
