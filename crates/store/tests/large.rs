@@ -1,8 +1,8 @@
 //! Large files: they come and go in pieces, so that nobody's log waits long for the disk.
 
 use oxkeeper_store::disk::{Disk, OpenMode, RealDisk};
+use oxkeeper_testkit::wait_until;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const BYTES: usize = 20 << 20;
@@ -29,11 +29,7 @@ impl Large {
             open.filter_map(|entry| std::fs::read_link(entry.path()).ok())
                 .any(|target| target.parent() == self.path.parent())
         };
-        let begun = Instant::now();
-        while is_open() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "the file stays open for ever");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_until("the file to be closed", || !is_open());
     }
 }
 

@@ -18,19 +18,11 @@ const CALM_MS: u64 = 8000;
 /// When there must be a leader: the longest wait between notifications is 60 s.
 const END_MS: u64 = 400_000;
 
-struct Random(u64);
+struct Random(fastrand::Rng);
 
 impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
     fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
+        self.0.u64(..bound)
     }
 
     fn one_in(&mut self, chances: u64) -> bool {
@@ -78,7 +70,7 @@ fn pair(one: Sid, other: Sid) -> (Sid, Sid) {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = Random(fastrand::Rng::with_seed(seed));
         let voters = [1, 2, 3, 3, 4, 5, 5, 7, 9][random.below(9) as usize];
         let observers = random.below(3) as i64;
         let mut text = String::new();

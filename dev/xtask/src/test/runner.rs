@@ -266,6 +266,7 @@ fn verdict(ended: &[Ended<'_>], planned: usize) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_testkit::wait_until;
 
     /// Steps run in a directory of their own.
     struct Place {
@@ -291,7 +292,9 @@ mod tests {
         fn expect_no_sleeper(&self) {
             let pid: u32 = self.read("pid").trim().parse().expect("it was started");
             let stat = format!("/proc/{pid}/stat");
-            wait_until(|| fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z ")));
+            wait_until("the process to end", || {
+                fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "))
+            });
         }
     }
 
@@ -300,14 +303,6 @@ mod tests {
 
     fn shell(name: &str, script: &str) -> Step {
         Step::new(name, &["sh", "-c", script]).limit_minutes(1)
-    }
-
-    fn wait_until(condition: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !condition() {
-            assert!(Instant::now() < deadline, "waited in vain");
-            std::thread::sleep(Duration::from_millis(5));
-        }
     }
 
     #[test]
@@ -354,7 +349,7 @@ mod tests {
         let place = Place::new();
         let outcome = std::thread::scope(|scope| {
             scope.spawn(|| {
-                wait_until(|| place.read("pid").ends_with('\n'));
+                wait_until("the step to start", || place.read("pid").ends_with('\n'));
                 place.is_interrupted.store(true, Ordering::Relaxed);
             });
             place.run(&[shell("long", &format!("{SLEEPER}; wait"))])
