@@ -116,6 +116,9 @@ impl Logged {
     }
 }
 
+/// The first zxid of a log, and the name of its file.
+type NamedLog = (Zxid, String);
+
 /// A server's directories.
 pub struct Store {
     pub(crate) disk: DiskRef,
@@ -388,12 +391,18 @@ impl Store {
     /// When the disk fails.
     pub fn lost_log(&self) -> io::Result<Option<Zxid>> {
         let base = self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid);
+        Ok(self.logs_and_lost(base)?.1)
+    }
+
+    /// Lists the logs, and finds the first one behind `base` that is known and no longer there.
+    fn logs_and_lost(&self, base: Zxid) -> io::Result<(Vec<NamedLog>, Option<Zxid>)> {
+        // The index is asked first. The writer of the log runs meanwhile, and creates a file before
+        // it tells the index. In the other order, a log that begins between the two steps would be
+        // known and not listed, and so pass for lost.
+        let known = self.index.logs_behind(base);
         let logs = self.logs()?;
-        Ok(self
-            .index
-            .logs_behind(base)
-            .into_iter()
-            .find(|log| logs.iter().all(|(zxid, _)| zxid != log)))
+        let lost = known.into_iter().find(|log| logs.iter().all(|(zxid, _)| zxid != log));
+        Ok((logs, lost))
     }
 
     /// Returns the transactions behind a zxid, those that are not fsynced included. They are
@@ -401,19 +410,12 @@ impl Store {
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
-        let logs = self.logs().map_err(io_error)?;
-        let needed = &logs[recovery::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
-        if let Some(gone) = self
-            .index
-            .logs_behind(after)
-            .iter()
-            .find(|log| needed.iter().all(|(zxid, _)| zxid != *log))
-        {
-            return Err(OpenError::Io(
-                directory.join(names::log_name(*gone)),
-                io::ErrorKind::NotFound.into(),
-            ));
+        let (logs, lost) = self.logs_and_lost(after).map_err(io_error)?;
+        if let Some(lost) = lost {
+            let path = directory.join(names::log_name(lost));
+            return Err(OpenError::Io(path, io::ErrorKind::NotFound.into()));
         }
+        let needed = &logs[recovery::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
         let open = |(first, name): &(Zxid, String)| {
             Ok(LogFile::open(&self.disk, &directory, name)?.from(self.index.offset(*first, after)))
         };
@@ -567,8 +569,8 @@ impl Store {
     }
 
     /// Returns the finished logs in order.
-    pub(crate) fn logs(&self) -> io::Result<Vec<(Zxid, String)>> {
-        let mut logs: Vec<(Zxid, String)> = self
+    pub(crate) fn logs(&self) -> io::Result<Vec<NamedLog>> {
+        let mut logs: Vec<NamedLog> = self
             .disk
             .list(&self.directories.logs())?
             .into_iter()

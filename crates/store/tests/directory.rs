@@ -697,3 +697,22 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
         .unwrap();
     assert_eq!(standing(&complete), Standing::Whole);
 }
+
+#[test]
+fn a_log_that_begins_during_a_search_is_not_missed() {
+    let disk = filled(&[]);
+    let mut store = open(&disk).unwrap().store;
+    let mut log = store.txn_log(options()).unwrap();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(move || {
+            for zxid in 31..=2000 {
+                log.append(&[payload(zxid, b"data")]).unwrap();
+                log.roll().unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            assert_eq!(store.lost_log().unwrap(), None);
+            store.read_log(Zxid(25)).unwrap();
+        }
+    });
+}
