@@ -284,12 +284,14 @@ fn presence(
     let is_voter = ensemble.config.is_voter(sid);
     let is_leader = ensemble.role == Role::Leading && facts.service.is_serving;
     let is_electing = ensemble.waiting.is_some_and(|waiting| waiting.step == JoinStep::Electing);
-    let is_serving_observer = ensemble.role == Role::Observing && facts.service.is_serving;
+    // A member that comes back connects to voters only. So an observer knows who is gone only when
+    // it has lost its leader, and has had the time to call the voters.
+    let is_uninformed = !ensemble.config.is_voter(ensemble.me)
+        && (facts.service.is_serving || waited_ms(facts, facts.service.since_ms) <= patience_ms);
     match contact {
         // The link to it is the better witness.
         _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
-        // A member that comes back connects to voters only.
-        Some(contact) if !contact.is_connected && is_serving_observer => (Presence::Unknown, None),
+        Some(contact) if !contact.is_connected && is_uninformed => (Presence::Unknown, None),
         Some(contact) if !contact.is_connected => (Presence::Missing, Some(contact.changed_ms)),
         // It has time to connect after an election, its start, or a pause. Observers may learn from
         // another member.
@@ -314,7 +316,7 @@ fn presence(
         None if ensemble.leader == Some(sid) => (Presence::Up, None),
         // This server may not have had the time to connect.
         None if age_ms(facts, facts.started_ms) <= FIRST_CONTACT_MS => (Presence::Unknown, None),
-        None if is_voter && !is_serving_observer => (Presence::Missing, None),
+        None if is_voter && !is_uninformed => (Presence::Missing, None),
         None => (Presence::Unknown, None),
     }
 }
@@ -864,6 +866,29 @@ mod tests {
             ensemble.waiting = Some(Waiting { step: JoinStep::Receiving(Sid(3)), obstacle: None });
         });
         assert_eq!(found(&joining), [(Kind::CatchingUp, Severity::Note, None)]);
+    }
+
+    #[test]
+    fn an_observer_misses_voters_only_after_it_has_called_them() {
+        // Server 2 was restarted long ago, and the leader has just gone.
+        let looking = |seconds: u64| {
+            changed(member(Role::Looking), |facts, ensemble| {
+                facts.service.since_ms = seconds_ago(seconds);
+                let lost = |changed_ms| Contact { changed_ms, ..Contact::default() };
+                let first = Contact { is_connected: true, ..lost(LONG_AGO_MS) };
+                ensemble.me = Sid(4);
+                ensemble.contacts = [
+                    (Sid(1), Contact { heard_ms: Some(seconds_ago(0)), ..first }),
+                    (Sid(2), lost(LONG_AGO_MS)),
+                    (Sid(3), lost(seconds_ago(seconds))),
+                ]
+                .into();
+                let obstacle = Some(Obstacle::Unreachable(Sid(3)));
+                ensemble.waiting = Some(Waiting { step: JoinStep::Electing, obstacle });
+            })
+        };
+        assert_eq!(found(&looking(0)), [(Kind::Electing, Severity::Note, None)]);
+        assert_eq!(found(&looking(5)), [(Kind::NoQuorum, Severity::Critical, None)]);
     }
 
     #[test]

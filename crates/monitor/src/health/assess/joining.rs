@@ -19,9 +19,9 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
     };
     let lasts_ms = age_ms(facts, facts.service.since_ms);
     let severity = if lasts_ms > patience_ms(facts) { Severity::Critical } else { Severity::Note };
-    let is_missing = |sid: Sid| {
-        members.iter().any(|member| member.sid == sid && member.presence == Presence::Missing)
-    };
+    let presence = |sid: Sid| Some(members.iter().find(|member| member.sid == sid)?.presence);
+    let is_missing = |sid: Sid| presence(sid) == Some(Presence::Missing);
+    let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(Presence::Unknown);
     let mut drafts = Vec::new();
     if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
@@ -31,7 +31,8 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
     }
     // An obstacle outlasts the attempt that has met it, but not the member that it is about.
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
-    if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(is_missing)) {
+    if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
+    {
         let draft = Draft::new(kind(obstacle), severity, obstacle.what(), obstacle.remedy());
         drafts.push(Draft { member: obstacle.member(), ..draft });
     }
