@@ -42,6 +42,7 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
         Mutant::OwnerForgotten => &[(FaultKind::Errand, 100), (FaultKind::Reset, 2000)],
         Mutant::KeptOverSnapshot => &[(FaultKind::Reset, 150)],
         Mutant::SnapKeptInMemory => &[(FaultKind::Files, 60)],
+        Mutant::StaleReportCounts => &[(FaultKind::Cut, 100), (FaultKind::Slow, 150)],
         Mutant::NewcomerCounts | Mutant::GapVotes => {
             &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)]
         }
@@ -158,6 +159,7 @@ fn faults_that_bring_out_bugs_are_none() {
         Mutant::GapVotes,
         Mutant::SnapKeptInMemory,
         Mutant::KeptOverSnapshot,
+        Mutant::StaleReportCounts,
     ] {
         for seed in RANGES[0]..RANGES[0] + seeds {
             world(bug, seed).run(STEPS);
