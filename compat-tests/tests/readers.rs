@@ -79,7 +79,12 @@ fn expression(random: &mut Rng, depth: u8) -> String {
             [pick(random, &words(ATOMS)), pick(random, &times)].concat()
         }
     };
-    (0..3).map(&mut piece).collect::<Vec<_>>()[..random.usize(1..=3)].concat()
+    let pieces: Vec<String> = (0..3).map(&mut piece).collect();
+    pieces[..random.usize(1..=3)].iter().fold(String::new(), |before, piece| {
+        // An empty quotation leaves its quantifier to what stands before it.
+        let repeats_group = before.ends_with(')') && (piece == "*" || piece.starts_with(r"\Q\E"));
+        [&before, if repeats_group { "a" } else { "" }, piece].concat()
+    })
 }
 
 #[test]
