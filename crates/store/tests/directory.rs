@@ -701,7 +701,7 @@ fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
 #[test]
 fn a_log_that_begins_during_a_search_is_not_missed() {
     let disk = filled(&[]);
-    let mut store = open(&disk).unwrap().store;
+    let store = open(&disk).unwrap().store;
     let mut log = store.txn_log(options()).unwrap();
     std::thread::scope(|scope| {
         let writer = scope.spawn(move || {
