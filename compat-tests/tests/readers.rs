@@ -83,7 +83,7 @@ fn expression(random: &mut Rng, depth: u8) -> String {
     pieces[..random.usize(1..=3)].iter().fold(String::new(), |before, piece| {
         // An empty quotation leaves its quantifier to what stands before it.
         let repeats_group = before.ends_with(')') && (piece == "*" || piece.starts_with(r"\Q\E"));
-        [&before, if repeats_group { "a" } else { "" }, piece].concat()
+        [before.as_str(), if repeats_group { "a" } else { "" }, piece].concat()
     })
 }
 
