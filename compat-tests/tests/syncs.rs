@@ -14,6 +14,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use oxkeeper_compat_tests::directory::files;
 use oxkeeper_compat_tests::load::{Load, connect, wait_for_replies};
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, serves};
 use oxkeeper_testkit::{Wait, wait_for, wait_until};
@@ -217,6 +218,8 @@ struct Findings {
     logs: usize,
     snapshots: usize,
     violations: Vec<String>,
+    /// Snapshots whose directory has not been synced since they got their names.
+    unsynced_names: Vec<String>,
 }
 
 /// State of a log according to the trace.
@@ -338,10 +341,7 @@ fn examine(moments: &[Moment]) -> Findings {
             _ => {}
         }
     }
-    for name in unsynced_names {
-        findings.violations.push(format!("the directory was not synced after {name} was renamed"));
-    }
-    findings
+    Findings { unsynced_names, ..findings }
 }
 
 #[test]
@@ -350,13 +350,19 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
     let mut traced = Traced::start(&directory.path, &[]);
     traced.wait_until_serving();
     let mut load = Load::new(3, 8, 21);
+    let snapshots = || files(&directory.path, "snapshot.").len();
+    let before = snapshots();
     load.run(traced.server.address(), |progress| {
-        wait_for_replies(progress, 2000);
+        // A sync covers at most the 24 writes in flight, so these need over 100 syncs on any disk.
+        wait_for_replies(progress, 3000);
+        // No snapshot begins while another is being written, so their number depends on the disk.
+        wait_until("three snapshots", || snapshots() >= before + 3);
     });
     load.verify(traced.server.address());
     let findings = examine(&parse(&traced.finish()));
     println!("{findings:?}");
     assert_eq!(findings.violations, Vec::<String>::new());
+    assert_eq!(findings.unsynced_names, Vec::<String>::new());
     let Findings { replies, records, syncs, logs, snapshots, .. } = findings;
     assert!(
         replies > 1500 && records > 1500 && syncs > 100 && logs > 2 && snapshots > 2,
@@ -427,6 +433,9 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");
         let findings = examine(&parse(&trace));
         assert_eq!(findings.violations, Vec::<String>::new(), "when={when}");
+        // The process ends at once, which may be between a snapshot's renaming and the sync of its
+        // directory. That is a crash like any other: the logs still hold what the snapshot does.
+        assert!(findings.unsynced_names.len() <= 1, "when={when}: {findings:?}");
         assert!(!syncs_again(&trace), "when={when}: the failed sync was repeated");
         // Acknowledged writes exist after a start without strace.
         let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
