@@ -20,7 +20,7 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 use oxkeeper_testkit::{Wait, wait_for, wait_until};
 
 const CALLS: &str = "trace=openat,write,pwrite64,pwritev,writev,sendto,sendmsg,fsync,fdatasync,\
-                     rename,renameat,renameat2";
+                     rename,renameat,renameat2,exit_group";
 
 fn options() -> Options {
     // Short logs and many snapshots, so that the trace contains several of each.
@@ -218,8 +218,6 @@ struct Findings {
     logs: usize,
     snapshots: usize,
     violations: Vec<String>,
-    /// Snapshots whose directory has not been synced since they got their names.
-    unsynced_names: Vec<String>,
 }
 
 /// State of a log according to the trace.
@@ -341,7 +339,10 @@ fn examine(moments: &[Moment]) -> Findings {
             _ => {}
         }
     }
-    Findings { unsynced_names, ..findings }
+    for name in unsynced_names {
+        findings.violations.push(format!("the directory was not synced after {name} was renamed"));
+    }
+    findings
 }
 
 #[test]
@@ -362,7 +363,6 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
     let findings = examine(&parse(&traced.finish()));
     println!("{findings:?}");
     assert_eq!(findings.violations, Vec::<String>::new());
-    assert_eq!(findings.unsynced_names, Vec::<String>::new());
     let Findings { replies, records, syncs, logs, snapshots, .. } = findings;
     assert!(
         replies > 1500 && records > 1500 && syncs > 100 && logs > 2 && snapshots > 2,
@@ -417,7 +417,10 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         let directory = TemporaryDirectory::new();
         let mut load = Load::new(3, 8, 22 + when);
         let inject = format!("inject=fdatasync:error=EIO:when={when}");
-        let mut traced = Traced::start(&directory.path, &["-e", &inject]);
+        // The exit is delayed. Otherwise it could fall between the renaming of a snapshot and the
+        // sync of its directory, which would look like a missing sync.
+        let delay = "inject=exit_group:delay_enter=1s";
+        let mut traced = Traced::start(&directory.path, &["-e", &inject, "-e", delay]);
         let address = traced.server.address();
         // With `when=1` the start itself fails.
         let has_ended = Wait::USUAL.holds(|| {
@@ -433,9 +436,6 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         let trace = fs::read_to_string(directory.path.join("trace")).expect("a trace");
         let findings = examine(&parse(&trace));
         assert_eq!(findings.violations, Vec::<String>::new(), "when={when}");
-        // The process ends at once, which may be between a snapshot's renaming and the sync of its
-        // directory. That is a crash like any other: the logs still hold what the snapshot does.
-        assert!(findings.unsynced_names.len() <= 1, "when={when}: {findings:?}");
         assert!(!syncs_again(&trace), "when={when}: the failed sync was repeated");
         // Acknowledged writes exist after a start without strace.
         let mut server = Server::start_in(Subject::Oxkeeper, &options(), &directory.path);
