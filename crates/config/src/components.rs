@@ -190,6 +190,7 @@ impl ServerConfig {
             init_limit: options.init_limit,
             sync_limit: options.sync_limit,
             silence_ms: options.leader_silence_ms,
+            max_session_ms: self.clients.max_session_timeout_ms.into(),
             connect_limit: options.connect_to_learner_master_limit,
             cache_entries: options.commit_log_count as usize,
             seed,

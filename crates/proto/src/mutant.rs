@@ -143,6 +143,16 @@ pub enum Mutant {
     /// A connection that has resumed a session sends the leader its own xids, which the connection
     /// before it may use, too.
     XidsShared,
+    /// A server disconnects all clients after one second of silence.
+    SilenceDisconnects,
+    /// An isolated server keeps clients until they have no time to fail over.
+    KeptTooLongToFailOver,
+    /// A leader resigns on silence, although no election may be possible.
+    ResignsOnSilence,
+    /// A leader expires sessions whose clients had no server to reconnect to.
+    ExpiresWithoutQuorum,
+    /// Every pause of a leader causes an election, which restarts all session timeouts.
+    TimeoutNeverGrows,
 }
 
 impl Mutant {

@@ -9,6 +9,7 @@ use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_zab::lease::Whereabouts;
 use oxkeeper_zab::{LinkId, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The only source from which writes of a session are accepted. Those from elsewhere fail with
@@ -269,6 +270,20 @@ impl SessionTracker {
     pub fn postpone(&mut self, ms: u64) {
         self.paused_ms +=
             if mutant!(PostponedByTicks) { ms.next_multiple_of(self.tick_ms) } else { ms };
+    }
+
+    /// Restarts the timeouts of the sessions whose clients an outage may have disconnected. This
+    /// does not count as hearing from them, so recurring outages cannot keep a dead session alive.
+    pub fn restart_displaced(&mut self, outage_ms: Range<u64>) {
+        let restarted = |(id, session, deadline_ms): (SessionId, &Session, u64)| {
+            let timeout_ms =
+                session.whereabouts.displaced_timeout_ms(outage_ms.clone(), self.tick_ms / 2)?;
+            let restarted_ms = self.deadline(outage_ms.end + timeout_ms, 0);
+            (!session.closing && restarted_ms > deadline_ms).then_some((id, restarted_ms))
+        };
+        for (id, deadline_ms) in self.all().filter_map(restarted).collect::<Vec<_>>() {
+            self.move_to(id, deadline_ms);
+        }
     }
 
     /// Returns when the next bucket expires, milliseconds of the monotonic clock.

@@ -14,7 +14,9 @@
 //! of a short timeout. So the first deadline is at least [`LEAST_ANSWER_MS`], and the other two
 //! move by as much. That minimum is a constant, so that members need not agree on it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use crate::silence::HEARTBEAT_MS;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
@@ -32,6 +34,17 @@ pub fn close_ms(timeout_ms: u64) -> u64 {
     answer_ms(timeout_ms) + timeout_ms / 3
 }
 
+/// Returns how long after the base an isolated server closes the connection, milliseconds.
+///
+/// The rest of the timeout has to suffice for a failover. A Java client sleeps for up to a second
+/// before each attempt, and waits T/5 for one of five servers that does not answer. The reserve
+/// covers one failed attempt, but takes at most half of a short timeout.
+pub fn failover_ms(timeout_ms: u64) -> u64 {
+    const TWO_SLEEPS_MS: u64 = 2000;
+    let reserve_ms = (TWO_SLEEPS_MS + timeout_ms / 5).min(timeout_ms / 2);
+    (expiry_ms(timeout_ms) - reserve_ms).min(close_ms(timeout_ms))
+}
+
 /// Returns how long after the base its session expires at the earliest, milliseconds.
 pub fn expiry_ms(timeout_ms: u64) -> u64 {
     answer_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
@@ -44,11 +57,22 @@ pub struct Lease {
     base_ms: AtomicU64,
     /// The greatest age that a base had when it was replaced, since the last [`Self::read`].
     lapse_ms: AtomicU64,
+    is_isolated: AtomicBool,
 }
 
 impl Lease {
     pub(crate) fn new(base_ms: u64) -> Self {
-        Self { base_ms: AtomicU64::new(base_ms), lapse_ms: AtomicU64::new(0) }
+        Self { base_ms: base_ms.into(), lapse_ms: 0.into(), is_isolated: false.into() }
+    }
+
+    pub(crate) fn set_isolated(&self, is_isolated: bool) {
+        self.is_isolated.store(is_isolated, Ordering::SeqCst);
+    }
+
+    /// Whether the server hears neither a leader nor a quorum. It then refuses new clients, and
+    /// closes each connection at [`failover_ms`].
+    pub fn is_isolated(&self) -> bool {
+        self.is_isolated.load(Ordering::SeqCst)
     }
 
     /// Replaces a base that has become `age_ms` old.
@@ -81,6 +105,15 @@ pub struct Whereabouts {
 }
 
 impl Whereabouts {
+    /// Returns the session's timeout if its client may have been connected when an outage began,
+    /// and may have been disconnected by it. Learners report their clients every `report_ms`.
+    pub fn displaced_timeout_ms(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {
+        let was_connected = self.silent_ms + report_ms > outage_ms.start;
+        let closed_ms = outage_ms.start + failover_ms(self.timeout_ms);
+        // For a learner, the outage may begin two heartbeats earlier and end two later.
+        (was_connected && closed_ms <= outage_ms.end + 4 * HEARTBEAT_MS).then_some(self.timeout_ms)
+    }
+
     /// Notes a sign of life of the session, through the link with a learner or at the leader
     /// itself.
     #[inline]
@@ -105,6 +138,15 @@ mod tests {
             assert!(expiry_ms(timeout_ms) - close_ms(timeout_ms) >= timeout_ms / 3);
             assert!(expiry_ms(timeout_ms) - answer_ms(timeout_ms) >= timeout_ms * 2 / 3);
             assert_eq!(expiry_ms(timeout_ms) == timeout_ms, timeout_ms >= 3600, "{timeout_ms}");
+        }
+    }
+
+    #[test]
+    fn an_isolated_server_leaves_its_clients_time_to_fail_over() {
+        assert_eq!([4000, 6000, 10_000, 30_000].map(failover_ms), [2000, 3000, 6000, 20_000]);
+        for timeout_ms in (12..50_000).step_by(7) {
+            let allowed_ms = answer_ms(timeout_ms)..=close_ms(timeout_ms);
+            assert!(allowed_ms.contains(&failover_ms(timeout_ms)), "{timeout_ms}");
         }
     }
 

@@ -22,6 +22,8 @@ pub struct PeerOptions {
     /// (`oxkeeper.leaderSilenceMs`), milliseconds. With 0 only `syncLimit` counts, and there are no
     /// leases.
     pub silence_ms: u64,
+    /// `maxSessionTimeout`, milliseconds.
+    pub max_session_ms: u64,
     /// `connectToLearnerMasterLimit`, ticks; 0 stands for `initLimit`.
     pub connect_limit: u32,
     /// The number of committed transactions that stay in memory for learners
@@ -86,6 +88,7 @@ impl PeerOptions {
             init_limit: 10,
             sync_limit: 5,
             silence_ms: 700,
+            max_session_ms: 40_000,
             connect_limit: 0,
             cache_entries: 500,
             cache_bytes: 16 << 20,

@@ -19,15 +19,17 @@ use crate::following::{Following, Upstream};
 use crate::history::{End, History};
 use crate::leading::Leading;
 use crate::masters::Masters;
-use crate::notification::Doubt;
+use crate::notification::{Doubt, Notification};
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, NO_ANSWER, Reason, Shared};
+use crate::shared::{HANDED_OVER, Reason, Shared};
+use crate::silence::LeaderPauses;
 use crate::vote::PeerState;
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
+use prospects::Prospects;
 use silence::Doubts;
 use std::collections::VecDeque;
 
@@ -70,10 +72,8 @@ pub struct Peer {
     doubts: Doubts,
     /// This server has handed over and is about to end, so it takes part in no election.
     is_retired: bool,
-    /// This server has led, no quorum answered it, and it has heard no vote since.
-    is_deaf: bool,
-    /// When this server last had a leader, or the prospect of one, milliseconds.
-    prospect_ms: u64,
+    pauses: LeaderPauses,
+    prospects: Prospects,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
     served: Option<(i64, bool)>,
     masters: Masters,
@@ -101,8 +101,8 @@ impl Peer {
             leaderless: None,
             doubts: Doubts::default(),
             is_retired: false,
-            is_deaf: false,
-            prospect_ms: 0,
+            pauses: LeaderPauses::default(),
+            prospects: Prospects::default(),
             served: None,
             masters: Masters::default(),
         }
@@ -139,8 +139,8 @@ impl Peer {
             leaderless: Some((now_ms, ElectionCause::Start)),
             doubts: Doubts::default(),
             is_retired: false,
-            is_deaf: false,
-            prospect_ms: now_ms,
+            pauses: LeaderPauses::default(),
+            prospects: Prospects::default(),
             served: None,
             masters: Masters::default(),
         };
@@ -244,20 +244,16 @@ impl Peer {
     /// Takes in what concerns the election, whatever the role.
     fn handle_for_election(&mut self, now_ms: u64, input: Input) {
         match (input, &mut self.election) {
-            (Input::Notification { from, message }, Some(election)) => {
+            (Input::Notification { from, message }, Some(_)) => {
                 if let Some(doubt) = Doubt::decode(&message) {
                     return self.hear_doubt(now_ms, from, doubt);
                 }
-                if let Err(error) = election.receive(now_ms, from, &message) {
-                    warn!("A message from server {from} is not a notification: {error}");
+                match Notification::decode(&message) {
+                    Ok(vote) => self.hear_vote(now_ms, from, vote),
+                    Err(error) => {
+                        warn!("A message from server {from} is not a notification: {error}")
+                    }
                 }
-                if message.starts_with(&(PeerState::Looking as i32).to_be_bytes()) {
-                    self.shared.vitals.lock().reach(now_ms, from, true);
-                    self.note_applicant(now_ms, from);
-                }
-                self.hear_vote(now_ms);
-                self.poll_election(now_ms);
-                return self.recheck_promise(now_ms);
             }
             (Input::Oracle { says }, election) => {
                 self.shared.oracle = says;
@@ -271,6 +267,19 @@ impl Peer {
             _ => {}
         }
         self.poll_election(now_ms);
+    }
+
+    fn hear_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
+        if vote.state == Some(PeerState::Looking) {
+            self.shared.vitals.lock().reach(now_ms, from, true);
+            self.note_applicant(now_ms, from);
+            self.learn_pause(now_ms, from, &vote);
+        }
+        if let Some(election) = &mut self.election {
+            election.notification(now_ms, from, vote);
+        }
+        self.poll_election(now_ms);
+        self.recheck_promise(now_ms);
     }
 
     /// Checks again whether the promise of a new server counts, after the election has heard more
@@ -436,9 +445,6 @@ impl Peer {
         if std::mem::take(&mut self.shared.must_pause) {
             return self.shared.options.tick_ms;
         }
-        if self.is_deaf {
-            return silence::DEAF_PAUSE_MS;
-        }
         if !self.shared.is_observer() {
             return 0;
         }
@@ -501,7 +507,6 @@ impl Peer {
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
         self.doubts = Doubts::default();
-        self.is_deaf = reason == NO_ANSWER;
         let links: Vec<LinkId> = match &self.state {
             State::Leading(leading) => leading.links().collect(),
             State::Following(following) => {
@@ -528,7 +533,8 @@ impl Peer {
         }
         if let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) {
             self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
-            (self.prospect_ms, self.served) = (now_ms, Some((self.shared.current, was_leased)));
+            self.served = Some((self.shared.current, was_leased));
+            self.note_role_end(now_ms);
         }
         self.shared.vitals.lock().resign();
         if let Some(election) = &mut self.election {

@@ -7,7 +7,7 @@ use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
 use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
-use crate::silence::{Awake, Patience};
+use crate::silence::Awake;
 use crate::vitals::Vitals;
 use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ pub(crate) type Reason = &'static str;
 pub(crate) const LINK_BROKEN: Reason = "the link to the leader is broken";
 pub(crate) const LEADER_SILENT: Reason = "a quorum no longer hears the leader";
 pub(crate) const LEADER_TIMED_OUT: Reason = "nothing was heard from the leader for syncLimit ticks";
-pub(crate) const NO_ANSWER: Reason = "no quorum answers any more";
+pub(crate) const NO_ANSWER: Reason = "the followers have left this leader";
 pub(crate) const NOT_FOLLOWED: Reason = "not enough followers are synchronised";
 pub(crate) const HANDED_OVER: Reason = "the leader has handed over";
 
@@ -48,7 +48,6 @@ pub(crate) struct Shared {
     /// The server that leads next without an election, since the last leader has handed over to it.
     pub successor: Option<Sid>,
     pub awake: Awake,
-    pub patience: Patience,
     pub vitals: Arc<Vitals>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
@@ -80,8 +79,7 @@ pub(crate) struct Shared {
     pub must_pause: bool,
     /// The tree differs from the leader's, so the next leader is asked for a snapshot.
     pub has_diverged: bool,
-    /// Clients were adopted in a reload, and a snapshot would disconnect them. Until this server
-    /// serves, it asks for a DIFF even if that is long.
+    /// See [`crate::Peer::prefer_diff`].
     pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub left_for_snapshot: Option<i64>,
@@ -118,7 +116,6 @@ impl Shared {
             designated: None,
             successor: None,
             awake: Awake::default(),
-            patience: Patience::default(),
             vitals: Vitals::new(options.me),
             options,
             config,
@@ -174,11 +171,10 @@ impl Shared {
 
     /// Returns the silence after which another server is doubted. A round trip is added, since TCP
     /// needs that much longer to repeat a lost beat.
-    pub fn patience_ms(&self, now_ms: u64) -> u64 {
-        let usual_ms = self.options.silence_ms;
-        let round_trip_ms = self.vitals.lock().round_trip_ms().min(usual_ms);
-        (self.patience.ms(now_ms, usual_ms) + round_trip_ms)
-            .min(self.ticks_ms(self.options.sync_limit))
+    pub fn silence_timeout_ms(&self) -> u64 {
+        let configured_ms = self.options.silence_ms;
+        let round_trip_ms = self.vitals.lock().round_trip_ms().min(configured_ms);
+        (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
     }
 
     /// Tells the vitals by which rules a quorum is counted.

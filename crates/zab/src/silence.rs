@@ -1,13 +1,16 @@
 //! When another server counts as silent (`silence-while-awake`, `one-link-elects-nobody`).
 
+use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 
 /// The interval of beats, and of the ticks that measure silence, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
 /// A tick that comes so long after the last one shows that this process has not run, milliseconds.
 const STANDSTILL_MS: u64 = 250;
-/// An election within this time of the last one doubles the patience, milliseconds.
+/// The silence timeout is reset after this long without a leader pause, milliseconds.
 const CALM_MS: u64 = 60_000;
+/// How far the silence timeout exceeds an observed pause, milliseconds.
+const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
 
 /// Since when this process has run without a standstill. What came in during one is still unread,
 /// so it is no silence of others.
@@ -40,42 +43,62 @@ impl Awake {
     }
 }
 
-/// How much silence is tolerated: twice as much while elections follow each other quickly. It grows
-/// no further, since a silent leader has to be replaced before the leases of the shortest usual
-/// sessions run out.
+/// Raises the silence timeout above the pauses of leaders that were replaced and turned out to be
+/// alive (`pauses-are-learned`).
+///
+/// Every new leader grants each session a full timeout. If each pause caused an election, recurring
+/// pauses would keep the sessions of dead clients, and their locks, alive indefinitely.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Patience {
-    /// When the last leader was found.
-    found_ms: Option<u64>,
-    /// Its epoch.
-    epoch: i64,
-    /// That election came within [`CALM_MS`] of the one before.
-    was_hurried: bool,
+pub(crate) struct LeaderPauses {
+    /// The last leader that was left for its silence, and when it was last heard.
+    suspect: Option<(Sid, u64)>,
+    /// The longest pause since the last reset.
+    longest_ms: u64,
+    /// When the last pause was observed.
+    observed_ms: Option<u64>,
+    /// How long after that the timeout is reset.
+    calm_ms: u64,
 }
 
-impl Patience {
-    /// Notes that the leader of an epoch was found. A server that only comes back to it has held no
-    /// election.
-    pub fn found(&mut self, now_ms: u64, epoch: i64) {
-        if std::mem::replace(&mut self.epoch, epoch) == epoch {
-            return;
+impl LeaderPauses {
+    /// Notes that this server leaves a leader that has been silent since `heard_ms`.
+    pub fn suspect(&mut self, leader: Sid, heard_ms: u64) {
+        self.suspect = Some((leader, heard_ms));
+    }
+
+    /// Notes a vote of a server. Returns the length of its silence if it is the suspect.
+    pub fn hear(&mut self, now_ms: u64, from: Sid) -> Option<u64> {
+        let (_, heard_ms) = self.suspect.take_if(|(suspect, _)| *suspect == from)?;
+        Some(now_ms.saturating_sub(heard_ms))
+    }
+
+    /// Raises the timeout above a pause that has just ended.
+    pub fn learn(&mut self, now_ms: u64, pause_ms: u64, max_session_ms: u64) {
+        if !self.is_raised(now_ms) {
+            // Pauses that are more than a minute apart can still keep the longest sessions alive.
+            // Only then does the timeout stay raised for longer, so that it covers the next one.
+            let interval_ms = self.observed_ms.map(|at_ms| now_ms - at_ms);
+            let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
+            (self.longest_ms, self.calm_ms) = (0, starving_ms.map_or(CALM_MS, |ms| 2 * ms));
         }
-        self.was_hurried = self.is_hurried(now_ms);
-        self.found_ms = Some(now_ms);
+        (self.longest_ms, self.observed_ms) = (self.longest_ms.max(pause_ms), Some(now_ms));
     }
 
-    /// Notes the epoch of a leader to which the last one has handed over. That is no election.
-    pub fn handed_over(&mut self, epoch: i64) {
-        self.epoch = epoch;
+    /// Notes a pause that a raised timeout tolerates. It postpones the reset.
+    pub fn tolerate(&mut self, now_ms: u64) {
+        if self.is_raised(now_ms) {
+            self.observed_ms = Some(now_ms);
+        }
     }
 
-    fn is_hurried(&self, now_ms: u64) -> bool {
-        self.found_ms.is_some_and(|found_ms| now_ms < found_ms + CALM_MS)
+    fn is_raised(&self, now_ms: u64) -> bool {
+        self.observed_ms.is_some_and(|at_ms| now_ms < at_ms + self.calm_ms)
     }
 
-    /// Returns the silence after which another server is doubted; `usual_ms` in calm times.
-    pub fn ms(&self, now_ms: u64, usual_ms: u64) -> u64 {
-        if self.was_hurried && self.is_hurried(now_ms) { 2 * usual_ms } else { usual_ms }
+    /// Returns the lower bound for the silence timeout, or 0.
+    pub fn min_timeout_ms(&self, now_ms: u64) -> u64 {
+        let is_raised = self.is_raised(now_ms) && !mutant!(TimeoutNeverGrows);
+        if is_raised { self.longest_ms + PAUSE_MARGIN_MS } else { 0 }
     }
 }
 
@@ -98,26 +121,35 @@ mod tests {
         assert_eq!(awake.silence_ms(1900, 1801), 0, "another thread may have read a later time");
     }
 
-    /// Each row: when leaders are found, seconds; the time of the question; the patience.
+    /// Each row: the pauses, as the second of their end and their length in milliseconds; the
+    /// longest session timeout and the time of the question in seconds; the timeout.
     #[test]
-    fn hurried_elections_double_the_patience() {
-        for (found, at, patience_ms) in [
-            (&[][..], 5, 700),
-            (&[0], 5, 700),
-            (&[0, 30], 31, 1400),
-            (&[0, 30, 50], 51, 1400),
-            (&[0, 30, 50], 110, 700),
-            (&[0, 30, 95], 96, 700),
-            (&[0, 30, 95, 100], 101, 1400),
-            (&[0, 1, 2, 3, 4, 5, 6, 7], 8, 1400),
+    fn the_timeout_follows_the_longest_recent_pause() {
+        for (observed, max_session_s, at_s, timeout_ms) in [
+            (&[][..], 40, 5, 0),
+            (&[(10, 2000)], 40, 69, 2300),
+            (&[(10, 2000)], 120, 70, 0),
+            (&[(10, 2000), (20, 5000), (30, 1000)], 40, 89, 5300),
+            (&[(10, 5000), (80, 1000)], 40, 81, 1300),
+            (&[(10, 2000), (80, 2000)], 40, 150, 0),
+            (&[(10, 2000), (80, 2000)], 120, 150, 2300),
+            (&[(10, 2000), (80, 2000)], 120, 220, 0),
         ] {
-            let mut patience = Patience::default();
-            for (epoch, second) in (1..).zip::<&[u64]>(found) {
-                patience.found(second * 1000, epoch);
-                // It has lost its link and comes back.
-                patience.found(second * 1000 + 10, epoch);
+            let mut pauses = LeaderPauses::default();
+            for (second, pause_ms) in observed {
+                pauses.learn(second * 1000, *pause_ms, max_session_s * 1000);
             }
-            assert_eq!(patience.ms(at * 1000, 700), patience_ms, "{found:?} at {at}");
+            assert_eq!(pauses.min_timeout_ms(at_s * 1000), timeout_ms, "{observed:?} at {at_s}");
         }
+    }
+
+    #[test]
+    fn a_tolerated_pause_postpones_the_reset_but_does_not_undo_it() {
+        let mut pauses = LeaderPauses::default();
+        pauses.learn(0, 2000, 40_000);
+        pauses.tolerate(50_000);
+        assert_eq!(pauses.min_timeout_ms(109_000), 2300);
+        pauses.tolerate(110_000);
+        assert_eq!(pauses.min_timeout_ms(110_000), 0);
     }
 }

@@ -26,6 +26,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// An observer that takes no lease counts as present for so long after it was last reported,
 /// milliseconds.
 const UNLEASED_MS: u64 = 1000;
+/// How long a refused connection counts, milliseconds. Probes cause an attempt every second.
+const REFUSED_MS: u64 = 2000;
 
 /// The signs of life of one member, and its lease. They have a lock of their own, so that work for
 /// clients cannot make the member look dead.
@@ -55,6 +57,8 @@ pub(crate) struct State {
     /// When each voter has last answered a probe, and when it was last known to be adrift.
     reached_ms: BTreeMap<Sid, u64>,
     adrift_ms: BTreeMap<Sid, u64>,
+    /// When each voter has last refused an election connection.
+    refused_ms: BTreeMap<Sid, u64>,
 }
 
 /// This member's part in the leases.
@@ -92,6 +96,7 @@ impl Vitals {
             probes_until_ms: 0,
             reached_ms: BTreeMap::new(),
             adrift_ms: BTreeMap::new(),
+            refused_ms: BTreeMap::new(),
         })))
     }
 
@@ -112,6 +117,14 @@ impl Vitals {
         // A report is known to have arrived only by what follows it on its own link.
         let is_fit = beat.from == from && !matches!(beat.meaning, Meaning::Reported { .. });
         is_fit.then(|| self.lock().hear(now_ms, beat, true)).flatten()
+    }
+
+    /// Notes that a server has refused an election connection.
+    pub fn refused(&self, now_ms: u64, by: Sid) {
+        let mut state = self.lock();
+        if state.quorums.iter().any(|quorum| quorum.is_voter(by)) {
+            state.refused_ms.insert(by, now_ms);
+        }
     }
 
     /// When [`Self::tick`] is due, milliseconds on the clock of [`crate::Peer::handle`].
@@ -239,6 +252,11 @@ impl State {
         let had_one = self.base_ms != 0;
         self.set_base(now_ms, 0);
         had_one
+    }
+
+    /// See [`Lease::is_isolated`].
+    pub fn set_isolated(&self, is_isolated: bool) {
+        self.readers.iter().for_each(|lease| lease.set_isolated(is_isolated));
     }
 
     fn set_base(&mut self, now_ms: u64, base_ms: u64) {
@@ -401,6 +419,12 @@ impl State {
                 self.adrift_ms.insert(sid, now_ms);
             }
         }
+    }
+
+    /// Returns whether every quorum has a voter that refuses connections.
+    pub fn is_quorum_refused(&self, now_ms: u64) -> bool {
+        let may_answer = |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSED_MS);
+        !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
     }
 
     /// Returns when a quorum was last in reach. With `only_adrift`, voters that have a leader do

@@ -83,6 +83,7 @@ impl Beats {
             for beat in answers.chain(self.vitals.tick(now_ms)) {
                 links.send_beat(registry, &beat, now_ms);
             }
+            links.take_refusing().into_iter().for_each(|sid| self.vitals.refused(now_ms, sid));
             self.election.questions.hear(&mut links, registry, now_ms);
             let has_news = links.has_news();
             drop(links);

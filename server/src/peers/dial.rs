@@ -35,7 +35,7 @@ pub enum DialEvent<K> {
     /// The dial has ended with a connection.
     Connected(Dialled<K>),
     /// An attempt has failed; other addresses may be left.
-    AddressFailed { to: K, address: SocketAddr, reason: String },
+    AddressFailed { to: K, address: SocketAddr, reason: io::Error },
     /// A name could not be resolved; other names may be left.
     NotResolved { to: K, error: io::Error },
     /// The dial has ended: all addresses have failed.
@@ -204,7 +204,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             while let Some(at) =
                 self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late))
             {
-                self.fail(registry, to, at, "it took too long", now_ms);
+                self.fail(registry, to, at, io::Error::other("it took too long"), now_ms);
             }
             self.advance(registry, to, now_ms);
         }
@@ -242,7 +242,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             }
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => {
-                self.fail(registry, to, at, &error.to_string(), now_ms);
+                self.fail(registry, to, at, error, now_ms);
                 self.advance(registry, to, now_ms);
             }
         }
@@ -280,7 +280,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                             registry,
                             to,
                             0,
-                            "no answer yet, trying the next address",
+                            io::Error::other("no answer yet, trying the next address"),
                             now_ms,
                         );
                     }
@@ -311,11 +311,9 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 Ok(connection) => {
                     return dial.attempts.push(Attempt { candidate, connection, deadline_ms });
                 }
-                Err(error) => self.events.push(DialEvent::AddressFailed {
-                    to,
-                    address,
-                    reason: error.to_string(),
-                }),
+                Err(error) => {
+                    self.events.push(DialEvent::AddressFailed { to, address, reason: error })
+                }
             }
         }
     }
@@ -338,16 +336,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     /// Ends an attempt, so that the next address is due.
-    fn fail(&mut self, registry: &Registry, to: K, at: usize, reason: &str, now_ms: u64) {
+    fn fail(&mut self, registry: &Registry, to: K, at: usize, reason: io::Error, now_ms: u64) {
         let Some(dial) = self.dials.get_mut(&to) else { return };
         dial.next_at_ms = now_ms;
         let Attempt { candidate, connection, .. } = dial.attempts.swap_remove(at);
         connection.close(registry);
-        self.events.push(DialEvent::AddressFailed {
-            to,
-            address: candidate.address,
-            reason: reason.to_owned(),
-        });
+        self.events.push(DialEvent::AddressFailed { to, address: candidate.address, reason });
     }
 }
 

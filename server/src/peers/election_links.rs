@@ -63,6 +63,9 @@ const REDIAL_MS: (u64, u64) = (250, 5000);
 const REFUSED_MS: (u64, u64) = (250, 60_000);
 /// Interval at which beats make a server be dialed.
 const BEAT_DIAL_MS: u64 = 1000;
+/// A connection is replaced if sent bytes stay unacknowledged for this long beyond the silence
+/// timeout.
+const RETRANSMIT_MS: u64 = 300;
 /// Interval between warnings about one unreachable server.
 const WARNING_INTERVAL_MS: u64 = 10_000;
 /// Age at which a queued notification no longer causes a dial.
@@ -90,6 +93,8 @@ pub struct ElectionLinks {
     listens_on_all: bool,
     bind_retries: u32,
     opening_limit_ms: u64,
+    /// How long an open connection retransmits, if this server uses heartbeats.
+    retransmit_limit: Option<Duration>,
     /// This server's own opening.
     opening: Opening,
     /// The election addresses of the members.
@@ -115,6 +120,8 @@ pub struct ElectionLinks {
     letters: Vec<(Sid, letters::Letter)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
+    /// Servers that have refused a connection.
+    refusing: BTreeSet<Sid>,
     failure: Option<ElectionFailure>,
     scratch: Vec<u8>,
 }
@@ -198,6 +205,9 @@ impl ElectionLinks {
             listens_on_all: ensemble.options.quorum_listen_on_all_ips,
             bind_retries: ensemble.options.election_port_bind_retry,
             opening_limit_ms,
+            retransmit_limit: Some(ensemble.options.leader_silence_ms)
+                .filter(|silence_ms| *silence_ms > 0)
+                .map(|silence_ms| Duration::from_millis(silence_ms + RETRANSMIT_MS)),
             opening: Opening { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
             hosts: Vec::new(),
@@ -213,6 +223,7 @@ impl ElectionLinks {
             beats: Vec::new(),
             letters: Vec::new(),
             changed: BTreeSet::new(),
+            refusing: BTreeSet::new(),
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
         };
@@ -290,9 +301,7 @@ impl ElectionLinks {
     pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
         let remote = self.remote(registry, beat.to());
         let Some(token) = remote.link else {
-            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms)
-                && remote.redial_at_ms.is_none()
-            {
+            if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) {
                 remote.beat_dial_ms = now_ms + BEAT_DIAL_MS;
                 self.dial(registry, beat.to(), now_ms);
             }
@@ -310,6 +319,11 @@ impl ElectionLinks {
     /// connection.
     pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
         std::mem::take(&mut self.beats)
+    }
+
+    /// Returns the servers that have refused a connection since the last call.
+    pub fn take_refusing(&mut self) -> BTreeSet<Sid> {
+        std::mem::take(&mut self.refusing)
     }
 
     /// Whether there are notifications, changes or a failure to be taken.
@@ -470,7 +484,10 @@ impl ElectionLinks {
                     warn!("Cannot find an address of server {to}: {error}")
                 }
                 DialEvent::AddressFailed { to, address, reason } => {
-                    self.warn_unreachable(to, address, &reason, now_ms)
+                    if reason.kind() == ErrorKind::ConnectionRefused {
+                        self.refusing.insert(to);
+                    }
+                    self.warn_unreachable(to, address, &reason.to_string(), now_ms)
                 }
                 DialEvent::Unreachable { to } => {
                     // It may be about to start again, with another password.
@@ -547,6 +564,12 @@ impl ElectionLinks {
         }
         if let Some(link) = self.links.get_mut(&token) {
             link.stage = Stage::Open { peer: sid };
+            // TCP doubles its retransmission interval, so a connection recovers only after up to
+            // twice the length of an outage, and never if a firewall has dropped its state. A new
+            // connection is faster. Should the option fail, the connection only recovers later.
+            if let Some(limit) = self.retransmit_limit {
+                let _ = link.connection.stream.socket().set_patience(limit);
+            }
             debug!("Server {sid} is connected, at {}", link.connection.address);
         }
         self.flush(registry, token, now_ms);

@@ -7,9 +7,10 @@ use super::turns::Window;
 use super::{Core, Role};
 use crate::request::Now;
 use log::info;
-use oxkeeper_proto::SessionId;
+use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Sid;
+use oxkeeper_zab::lease::LEAST_ANSWER_MS;
 use std::collections::VecDeque;
 
 /// The work of an expiry beside its znodes. Most of it is the line in the log.
@@ -31,6 +32,15 @@ pub(super) struct Expiry {
     window: Window,
     /// Whether the last slice has left work, so that the timer is worth a look after each input.
     pub is_on: bool,
+    /// When a quorum had last confirmed this leader, as of the last tick. `None` without leases.
+    confirmed_ms: Option<u64>,
+}
+
+impl Expiry {
+    /// Returns the latest deadline at which sessions may expire (`no-expiry-without-quorum`).
+    fn horizon_ms(&self) -> u64 {
+        self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + LEAST_ANSWER_MS)
+    }
 }
 
 impl Core {
@@ -58,7 +68,10 @@ impl Core {
         let expires = matches!(self.role, Role::Leading)
             && !self.zab.is_handing_over()
             && !self.is_expiry_waiting();
-        let global = self.sessions.next_expiry_ms().filter(|_| expires);
+        let global = self
+            .sessions
+            .next_expiry_ms()
+            .filter(|at_ms| expires && *at_ms <= self.expiry.horizon_ms());
         let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
         deadlines
             .filter(|deadline_ms| *deadline_ms <= self.heard_through_ms)
@@ -90,6 +103,23 @@ impl Core {
         self.expiry.is_on |= !self.expiry.reports.is_empty();
     }
 
+    /// Notes when a quorum has last confirmed this leader. Without that, all servers run out of
+    /// their leases, and the clients that they disconnect have nowhere to go. So these sessions get
+    /// a full timeout when the quorum is back, as they would from a new leader.
+    fn watch_quorum(&mut self, now: Now) {
+        if self.zab.is_standalone() || !self.zab.has_lease() || mutant!(ExpiresWithoutQuorum) {
+            self.expiry.confirmed_ms = None;
+            return;
+        }
+        let base_ms = self.zab.lease_base_ms();
+        let before_ms = self.expiry.confirmed_ms.unwrap_or(base_ms);
+        // A revoked lease has the base 0.
+        self.expiry.confirmed_ms = Some(before_ms.max(base_ms));
+        if base_ms >= before_ms + LEAST_ANSWER_MS {
+            self.sessions.restart_displaced(before_ms..now.mono_ms);
+        }
+    }
+
     /// Ends a slice of the sessions whose time is up, unless a member's lease still covers them
     /// (`told-before-expiry`).
     ///
@@ -100,7 +130,9 @@ impl Core {
         if !matches!(self.role, Role::Leading) || self.zab.is_handing_over() {
             return;
         }
-        let (through_ms, mut work) = (now.mono_ms.min(self.heard_through_ms), 0);
+        self.watch_quorum(now);
+        let through_ms = now.mono_ms.min(self.heard_through_ms).min(self.expiry.horizon_ms());
+        let mut work = 0;
         while work < self.slices.slice
             && !self.is_expiry_waiting()
             && let Some((session, timeout_ms)) = self.sessions.next_expired(through_ms)

@@ -89,6 +89,7 @@ impl Core {
     /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
         (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
+        self.zab.limit_isolation(limit_ms);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
             self.keeping.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
@@ -195,6 +196,7 @@ impl Core {
         }
         self.forget_term();
         self.counts.kept += self.clients.len() as u64;
+        self.zab.prefer_diff(self.clients.len() > 0 || !self.local.is_empty());
         self.outputs.push_back(Output::Serve(Service::Kept));
     }
 
@@ -307,6 +309,7 @@ impl Core {
         self.keeping.session_requests.clear();
         self.keeping.ends.clear();
         self.clients = Default::default();
+        self.zab.prefer_diff(false);
         // As in Java, local sessions end with the role. A client that resumes one learns that it
         // has expired.
         self.local = SessionTracker::new(self.options.tick_ms);

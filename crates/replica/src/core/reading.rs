@@ -15,7 +15,9 @@ impl Core {
     /// Starts to serve reads after long enough without a leader, and stops as soon as there is one.
     pub(super) fn update_read_only(&mut self, now: Now, tree: &Tree) {
         let Some(after_ms) = self.options.read_only_after_ms else { return };
-        if !self.zab.is_looking() {
+        // Read-only mode disconnects the kept clients, which a short outage must not do.
+        let keeps_clients = self.clients.len() > 0 && self.zab.is_in_silent_outage(now.mono_ms);
+        if !self.zab.is_looking() || keeps_clients {
             self.read_only_at_ms = None;
             if self.is_read_only() {
                 self.end_role(now, tree, "a leader was found");

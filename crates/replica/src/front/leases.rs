@@ -30,6 +30,8 @@ pub(super) struct LeaseView {
     due_ms: u64,
     /// It was not fresh, so connections may be held.
     was_stale: bool,
+    /// See [`Lease::is_isolated`].
+    is_isolated: bool,
     /// Until then a client that the lease does not cover waits for it. Later it is refused.
     first_until_ms: u64,
 }
@@ -41,6 +43,7 @@ impl Default for LeaseView {
             base_ms: UNLIMITED,
             due_ms: u64::MAX,
             was_stale: false,
+            is_isolated: false,
             first_until_ms: 0,
         }
     }
@@ -101,7 +104,9 @@ impl Front {
     }
 
     pub(super) fn admission(&self, now: Now, timeout_ms: i32) -> Admission {
-        if self.service != Service::Full || self.lease.covers(now, timeout_ms) {
+        if self.lease.is_isolated {
+            Admission::Refused
+        } else if self.service != Service::Full || self.lease.covers(now, timeout_ms) {
             Admission::Admitted
         } else if now.mono_ms < self.lease.first_until_ms {
             Admission::Waits
@@ -127,6 +132,8 @@ impl Front {
             if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
         let age_ms = view.age_ms(now);
         let is_stale = age_ms >= LEAST_ANSWER_MS;
+        let is_isolated = is_stale && view.lease.as_deref().is_some_and(Lease::is_isolated);
+        view.is_isolated = is_isolated;
         view.due_ms = now.mono_ms
             + if is_stale {
                 STALE_INTERVAL_MS
@@ -146,7 +153,8 @@ impl Front {
                 Stage::Opening => true,
                 Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
                 Stage::Closing if connection.is_held => true,
-                Stage::Closing | Stage::Free | Stage::Connect | Stage::Waiting => false,
+                Stage::Waiting => is_isolated,
+                Stage::Closing | Stage::Free | Stage::Connect => false,
             };
             if !is_leased || connection.is_ended {
                 continue;
@@ -161,7 +169,12 @@ impl Front {
             // Output stops earlier, since the close may never reach the client. The client then
             // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
             let must_fall_silent = age_ms >= lease::answer_ms(timeout_ms);
-            if has_run_out && !mutant!(ServedWithoutLease) {
+            // `silence-keeps-clients`. A client that is still connecting loses nothing by trying
+            // another server at once.
+            let must_fail_over = is_isolated
+                && (connection.stage != Stage::Open || age_ms >= lease::failover_ms(timeout_ms))
+                && !mutant!(KeptTooLongToFailOver);
+            if (has_run_out || must_fail_over) && !mutant!(ServedWithoutLease) {
                 (connection.stage, connection.is_ended, connection.is_held) =
                     (Stage::Closing, true, true);
                 outlets.close(slot);

@@ -93,11 +93,4 @@ impl Following {
             if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(self.leader) };
         on_link_ms.max(by_beat_ms)
     }
-
-    /// Returns whether a leader that grants leases has been silent for longer than is tolerated.
-    pub fn is_leader_silent(&self, now_ms: u64, shared: &Shared) -> bool {
-        self.is_leased()
-            && shared.awake.silence_ms(self.last_heard_ms(shared), now_ms)
-                >= shared.patience_ms(now_ms)
-    }
 }

@@ -9,7 +9,7 @@ use super::Leading;
 use crate::beat::Beat;
 use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
-use crate::shared::{NO_ANSWER, NOT_FOLLOWED, Reason, Shared};
+use crate::shared::{NOT_FOLLOWED, Reason, Shared};
 use crate::silence::HEARTBEAT_MS;
 use oxkeeper_proto::mutant;
 
@@ -70,7 +70,7 @@ impl Leading {
     /// Looks at the learners, ten times a second.
     ///
     /// # Errors
-    /// No quorum answers.
+    /// Links have timed out, and the rest are no quorum.
     pub(super) fn beat(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if now_ms < self.next_heartbeat_ms(shared) {
             return Ok(());
@@ -81,28 +81,23 @@ impl Leading {
         if was_leased != self.is_leased() {
             self.ping(now_ms, shared, false);
         }
-        match self.heartbeats.leased_since_ms {
-            Some(since_ms)
-                if !self.is_departing() && !self.is_answered(now_ms, shared, since_ms) =>
-            {
-                Err(NO_ANSWER)
-            }
-            _ => Ok(()),
-        }
+        self.check_links(shared)
     }
 
-    /// Returns whether a quorum has been heard within the patience. A learner that is catching up
-    /// may be silent for longer.
-    fn is_answered(&self, now_ms: u64, shared: &Shared, since_ms: u64) -> bool {
-        let patience_ms = shared.patience_ms(now_ms);
-        self.is_quorum(shared, |learner| {
+    /// Returns whether no quorum has been heard within the silence timeout. A learner that is
+    /// catching up may be silent for longer.
+    pub fn is_unanswered(&self, now_ms: u64, shared: &Shared) -> bool {
+        let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
+        let Some(since_ms) = since_ms else { return false };
+        let timeout_ms = shared.silence_timeout_ms();
+        !self.is_quorum(shared, |learner| {
             // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
             let by_beat_ms =
                 if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(learner.sid) };
             let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving
-                    || shared.awake.silence_ms(heard_ms, now_ms) < patience_ms)
+                    || shared.awake.silence_ms(heard_ms, now_ms) < timeout_ms)
         })
     }
 

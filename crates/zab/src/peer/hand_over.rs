@@ -1,6 +1,6 @@
 //! What a server sees of a hand-over, and what it measures of the time without a leader.
 
-use super::{ElectionCause, Peer, State};
+use super::{Peer, State};
 use crate::quorum::Sid;
 use log::info;
 
@@ -38,11 +38,6 @@ impl Peer {
         self.shared.wants_diff = false;
         self.watch_prospects(now_ms);
         let ms = now_ms.saturating_sub(since_ms);
-        let epoch = self.epoch();
-        match cause {
-            ElectionCause::HandOver => self.shared.patience.handed_over(epoch),
-            _ => self.shared.patience.found(now_ms, epoch),
-        }
         let counts = &mut self.shared.counts;
         counts.found_after[cause as usize] += 1;
         counts.leaderless_ms += ms;

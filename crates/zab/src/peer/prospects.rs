@@ -1,22 +1,77 @@
-//! Whether it can pay for the clients of a member to wait for a leader (`waiting-can-pay`).
+//! Decides whether a server that hears no leader keeps its client connections.
 //!
-//! A member that hears no leader is *adrift*. It has a prospect while a quorum of voters that are
-//! adrift, too, is in reach, and while it is joining a leader. Otherwise its clients are better off
-//! elsewhere.
+//! It has the *prospect* of a leader while it reaches a quorum that can elect one, and while it is
+//! joining one. After a second without a prospect it refuses new clients. What happens to the
+//! existing ones depends on the fault:
+//!
+//! - If connections were reset or refused, it closes theirs, so that they fail over
+//!   (`waiting-can-pay`).
+//! - If the network is only silent, the outage may be short. The server is *isolated*, and keeps
+//!   each client for as long as that client can still fail over (`silence-keeps-clients`).
 
 use super::{ElectionCause, Peer, State};
 use crate::lease;
 use crate::silence::HEARTBEAT_MS;
 use log::info;
+use oxkeeper_proto::mutant;
 
 /// How long clients wait at a member without a prospect, milliseconds.
 pub const WITHOUT_PROSPECT_MS: u64 = 1000;
 
+/// Times are milliseconds.
+#[derive(Default)]
+pub(super) struct Prospects {
+    /// When this server last had a leader, or the prospect of one.
+    prospect_ms: u64,
+    /// When the fault last looked like a silent outage.
+    silent_ms: u64,
+    /// The last role that served clients has ended during a silent outage.
+    has_ended_silently: bool,
+    is_isolated: bool,
+    /// `oxkeeper.keepClientsMs`, unless `syncLimit` applies.
+    limit_ms: Option<u64>,
+}
+
 impl Peer {
-    /// Returns for how long this process has run without a leader and without the prospect of one.
+    /// Limits how long an isolated server keeps its clients. With 0 the limit is `syncLimit`, for
+    /// which ZooKeeper also keeps them.
+    pub fn limit_isolation(&mut self, limit_ms: u64) {
+        self.prospects.limit_ms = Some(limit_ms).filter(|limit_ms| *limit_ms > 0);
+    }
+
+    /// Returns for how long this process has run without a reason to keep its clients.
     /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_watch_ms`] for that.
     pub fn without_prospect_ms(&self, now_ms: u64) -> u64 {
-        self.shared.awake.silence_ms(self.prospect_ms, now_ms)
+        let Prospects { prospect_ms, silent_ms, .. } = self.prospects;
+        self.shared.awake.silence_ms(prospect_ms.max(silent_ms), now_ms)
+    }
+
+    /// Returns whether this server has lost its role in a silent outage that may still end in time
+    /// for its clients.
+    pub fn is_in_silent_outage(&self, now_ms: u64) -> bool {
+        self.leaderless.is_some()
+            && self.prospects.has_ended_silently
+            && now_ms < self.shared.confirmed_ms + self.isolation_limit_ms()
+            && !self.shared.vitals.lock().is_quorum_refused(now_ms)
+    }
+
+    fn isolation_limit_ms(&self) -> u64 {
+        if mutant!(SilenceDisconnects) {
+            return 0;
+        }
+        self.prospects.limit_ms.unwrap_or(self.sync_limit_ms())
+    }
+
+    /// Notes that a role which serves clients is about to end.
+    pub(super) fn note_role_end(&mut self, now_ms: u64) {
+        // When the network is back, the first thing that an isolated server gets may be a reset
+        // from those that gave up on it. So the age of the lease decides, not how the role ends. A
+        // healthy lease is up to two round trips old.
+        let round_trip_ms = self.shared.vitals.lock().round_trip_ms();
+        let stale_ms = self.shared.silence_timeout_ms() + round_trip_ms;
+        let age_ms = (now_ms + HEARTBEAT_MS).saturating_sub(self.lease_base_ms());
+        self.prospects.has_ended_silently = self.was_leased() && age_ms >= stale_ms;
+        self.prospects.prospect_ms = now_ms;
     }
 
     /// When the next tick is due while clients wait for a leader, milliseconds.
@@ -53,42 +108,63 @@ impl Peer {
     /// Looks whether there is a prospect. To be called with each tick, and when a role begins or
     /// ends.
     pub(super) fn watch_prospects(&mut self, now_ms: u64) {
-        let was_leased = self.was_leased();
-        let Some(election) = &mut self.election else { return };
-        let (is_silent, is_joining) = match &self.state {
-            State::Leading(leading) => (false, leading.has_quorum()),
-            State::Following(following) if following.is_serving() => {
-                (following.is_leader_silent(now_ms, &self.shared), false)
-            }
+        if self.election.is_none() {
+            return;
+        }
+        let is_joining = match &self.state {
+            _ if self.is_serving() => false,
+            State::Leading(leading) => leading.has_quorum(),
             // A leader that grants no leases goes on counting while this member comes back to it,
             // however long that takes.
             State::Following(following) => {
-                (false, following.is_admitted() && self.served != Some((following.epoch(), false)))
+                following.is_admitted() && self.served != Some((following.epoch(), false))
             }
-            State::Ending { .. } | State::Pausing { .. } | State::Looking => (false, false),
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
-        let is_adrift = is_silent || self.leaderless.is_some();
-        let mut vitals = self.shared.vitals.lock();
-        // A learner that is still in its role may hear its leader again at any moment, so any
-        // quorum in reach is a prospect for it.
-        let prospect_ms = if is_adrift && !is_joining {
-            vitals.quorum_reached_ms(now_ms, !is_silent)
-        } else {
-            now_ms
+        let is_out_of_touch = self.is_out_of_touch(now_ms);
+        let is_adrift = is_out_of_touch || self.leaderless.is_some();
+        // A server that is still in its role may be heard again at any moment, so any quorum in
+        // reach is a prospect for it.
+        let prospect_ms = match is_adrift && !is_joining {
+            true => self.shared.vitals.lock().quorum_reached_ms(now_ms, !is_out_of_touch),
+            false => now_ms,
         };
-        self.prospect_ms = self.prospect_ms.max(prospect_ms);
-        let has_hope = self.shared.awake.silence_ms(self.prospect_ms, now_ms) < WITHOUT_PROSPECT_MS;
+        self.prospects.prospect_ms = self.prospects.prospect_ms.max(prospect_ms);
+        let has_prospect =
+            self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms) < WITHOUT_PROSPECT_MS;
+        let is_silent = is_out_of_touch || self.is_in_silent_outage(now_ms);
+        if is_silent {
+            self.prospects.silent_ms = now_ms;
+        }
+        self.set_isolated(now_ms, is_silent && !has_prospect);
         // A voter on ZooKeeper logs each probe, so there are none unless all took leases, and none
         // for long.
-        let limit_ms = self.shared.ticks_ms(self.shared.options.sync_limit);
-        let is_recent =
-            self.leaderless.is_some_and(|(since_ms, _)| was_leased && now_ms < since_ms + limit_ms);
-        let is_searching = has_hope && !is_joining && (is_silent || is_recent);
-        vitals.set_adrift(is_adrift, if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 });
-        election.set_urgent(is_searching);
-        if is_silent && !has_hope && vitals.revoke(now_ms) {
-            drop(vitals);
-            info!("Neither the leader nor a quorum can be reached: clients are disconnected");
+        let is_recent = self.was_leased()
+            && self
+                .leaderless
+                .is_some_and(|(since_ms, _)| now_ms < since_ms + self.sync_limit_ms());
+        let is_searching = !is_joining && (is_silent || (has_prospect && is_recent));
+        let probes_until_ms = if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 };
+        self.shared.vitals.lock().set_adrift(is_adrift, probes_until_ms);
+        self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
+    }
+
+    fn set_isolated(&mut self, now_ms: u64, is_isolated: bool) {
+        if std::mem::replace(&mut self.prospects.is_isolated, is_isolated) != is_isolated {
+            self.shared.vitals.lock().set_isolated(is_isolated);
+            if is_isolated {
+                info!(
+                    "Neither a leader nor a quorum is reachable; refusing new clients, and \
+                     keeping connected ones while they can still fail over"
+                );
+            }
+        }
+        let limit_ms = self.isolation_limit_ms();
+        if is_isolated
+            && now_ms.saturating_sub(self.lease_base_ms()) >= limit_ms
+            && self.shared.vitals.lock().revoke(now_ms)
+        {
+            info!("No contact with a quorum for {limit_ms} ms; closing all client connections");
         }
     }
 }

@@ -36,13 +36,24 @@ impl Peer {
     /// Returns the terms of the present role; `None` unless it serves.
     pub fn tenure(&self, now_ms: u64) -> Option<Tenure> {
         let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
-        let base_ms = self.shared.vitals.lock().base_ms();
+        let base_ms = self.lease_base_ms();
         Some(Tenure { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
     }
 
     /// Whether a lease covers the sessions of this member's clients.
     pub fn has_lease(&self) -> bool {
-        self.shared.vitals.lock().base_ms() != UNLIMITED
+        self.lease_base_ms() != UNLIMITED
+    }
+
+    /// The base of this member's lease, or [`UNLIMITED`].
+    pub fn lease_base_ms(&self) -> u64 {
+        self.shared.vitals.lock().base_ms()
+    }
+
+    /// Sets whether the next leader is asked for a DIFF even if that is long. A snapshot would
+    /// disconnect the clients that this server keeps.
+    pub fn prefer_diff(&mut self, has_clients: bool) {
+        self.shared.wants_diff = has_clients;
     }
 
     /// Returns the last committed transaction.
