@@ -153,6 +153,12 @@ pub enum Mutant {
     ExpiresWithoutQuorum,
     /// Every pause of a leader causes an election, which restarts all session timeouts.
     TimeoutNeverGrows,
+    /// A server whose quorum port does not answer wins every election.
+    UnreachableReelected,
+    /// An elected leader waits for initLimit although its voters have left.
+    AbandonedLeaderWaits,
+    /// A learner keeps connecting to a leader that has given up.
+    ResignedLeaderAwaited,
 }
 
 impl Mutant {

@@ -11,6 +11,7 @@
 mod decision;
 #[cfg(test)]
 mod tests;
+mod unreachable;
 
 use crate::config::{AddressMatch, Config};
 use crate::established::Established;
@@ -22,6 +23,7 @@ use crate::waiting::Obstacle;
 use bytes::Bytes;
 use log::{info, warn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use unreachable::Unreachable;
 
 /// The longest wait for a vote while clients wait, milliseconds.
 const URGENT_WAIT_MS: u64 = 200;
@@ -137,11 +139,13 @@ pub struct Election {
     /// alone decides.
     designated: Option<Sid>,
     proposal: Vote,
+    /// No other vote was adopted in this round.
+    is_first_proposal: bool,
     /// The votes of this round, one for each voter.
     received: BTreeMap<Sid, Vote>,
     /// The votes of servers that have decided, one for each voter.
     settled: BTreeMap<Sid, Vote>,
-    /// The voters that have elected the leader of the decision.
+    /// The voters that have elected the leader of the decision, and have not left it since.
     backers: BTreeSet<Sid>,
     /// The best offer of each voter since this server started: epoch and zxid.
     offers: BTreeMap<Sid, (i64, i64)>,
@@ -149,6 +153,7 @@ pub struct Election {
     heard: BTreeMap<Sid, bool>,
     /// Leaders whose history lacks what is committed here, and where it ended.
     refused: BTreeMap<Sid, i64>,
+    pub(crate) unreachable: Unreachable,
     /// The last leader that has handed over, and its epoch. It says that it leads until its
     /// followers have hung up.
     departed: Option<(Sid, i64)>,
@@ -194,12 +199,14 @@ impl Election {
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
             proposal: nobody,
+            is_first_proposal: true,
             received: BTreeMap::new(),
             settled: BTreeMap::new(),
             backers: BTreeSet::new(),
             offers: BTreeMap::new(),
             heard: BTreeMap::new(),
             refused: BTreeMap::new(),
+            unreachable: Unreachable::default(),
             departed: None,
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
@@ -232,6 +239,7 @@ impl Election {
     pub fn set_gone(&mut self, sid: Sid, gone: bool) {
         if gone {
             self.gone.insert(sid);
+            self.backers.remove(&sid);
         } else {
             self.gone.remove(&sid);
         }
@@ -293,9 +301,10 @@ impl Election {
         self.received.clear();
         self.settled.clear();
         self.heard.clear();
+        self.unreachable.begin_election(now_ms);
         self.wait_ms = self.options.min_notification_ms;
         self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
-        self.proposal = self.own_vote();
+        (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
     }
 
     /// Refuses votes for the leader of the last decision while its history ends where it does: that
@@ -361,6 +370,7 @@ impl Election {
     pub fn established(&mut self, epoch: i64) {
         if let Phase::Settled { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
+            self.unreachable.reached(vote.leader);
         }
     }
 
@@ -537,6 +547,9 @@ impl Election {
                     if vote.leader == self.me && self.backers.contains(&from) {
                         self.outputs.push_back(ElectionOutput::VoterLooks { from });
                     }
+                    if self.is_withdrawal(&notification) {
+                        self.backers.remove(&from);
+                    }
                 }
             }
             Phase::Idle => {
@@ -582,6 +595,7 @@ impl Election {
 
     /// Handles the queued notifications until none is left or the election has ended.
     fn drain(&mut self, now_ms: u64) {
+        self.unreachable.advance(now_ms);
         while let Some((from, notification)) = self.next_waiting() {
             if matches!(self.phase, Phase::Finalizing { .. }) {
                 if !self.is_better(&vote_of(&notification, 0)) && !self.is_later(&notification) {
@@ -643,7 +657,7 @@ impl Election {
         if vote.election_epoch > self.round {
             self.round = vote.election_epoch;
             self.received.clear();
-            self.proposal = self.own_vote();
+            (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
             if is_for_a_voter && self.is_better(&vote) {
                 self.propose(&vote);
             }
@@ -710,7 +724,12 @@ impl Election {
             }
         }
         self.settled.insert(from, vote);
-        if self.designated == Some(vote.leader) && self.is_designation_enough(vote.leader) {
+        // A ZooKeeper leader that this server failed to reach waits for initLimit, and has no
+        // quorum to show until this server follows it again.
+        let is_retried = vote.leader != self.me && self.unreachable.is_due_for_retry(vote.leader);
+        if (self.designated == Some(vote.leader) || is_retried)
+            && self.is_designation_enough(vote.leader)
+        {
             return self.settle(ends);
         }
         if self.is_led(&self.settled, &vote) && self.can_lead(&self.settled, &vote) {
@@ -727,6 +746,9 @@ impl Election {
 
     fn propose(&mut self, vote: &Vote) {
         self.proposal = Vote { election_epoch: self.round, ..*vote };
+        self.is_first_proposal = false;
+        // This server's earlier vote may rank higher, and must not be adopted again.
+        self.waiting.retain(|(from, _)| *from != self.me);
     }
 
     /// Sends the proposal to every voter, this server included.

@@ -111,7 +111,7 @@ impl Following {
         shared: &mut Shared,
         upstream: Upstream,
         leader: Sid,
-        is_observer: bool,
+        connect_timeout_ms: u64,
     ) -> Self {
         let limit = if shared.options.connect_limit > 0 {
             shared.options.connect_limit
@@ -121,12 +121,12 @@ impl Following {
         let mut following = Self {
             upstream,
             leader,
-            is_observer,
+            is_observer: shared.is_observer(),
             stage: Stage::Dialling { attempts: 0, retry_ms: now_ms },
             link: None,
             epoch: 0,
             began_ms: now_ms,
-            deadline_ms: now_ms + shared.ticks_ms(limit),
+            deadline_ms: now_ms + connect_timeout_ms.min(shared.ticks_ms(limit)),
             heard_ms: now_ms,
             terms: Heartbeat::default(),
             new_config: None,
@@ -150,6 +150,10 @@ impl Following {
 
     pub fn upstream(&self) -> Sid {
         self.upstream.sid
+    }
+
+    pub fn began_ms(&self) -> u64 {
+        self.began_ms
     }
 
     pub fn is_observer(&self) -> bool {

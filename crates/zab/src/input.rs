@@ -107,7 +107,8 @@ pub enum Input {
         link: LinkId,
     },
     /// A part of a snapshot's body came in, or a part of a [`crate::PeerStep::Synchronise`] went
-    /// out, so the other side is alive. Needed once every quarter of `tickTime`.
+    /// out, so the other side is alive. Needed once every quarter of `tickTime`, and when a dial
+    /// has connected and begins its TLS or SASL handshake.
     Progress {
         /// The link.
         link: LinkId,

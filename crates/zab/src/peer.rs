@@ -5,6 +5,7 @@
 //! before the next input. The peer has no clock, file or socket; what must be durable first comes
 //! back as an input.
 
+mod convergence;
 mod hand_over;
 mod prospects;
 mod reload;
@@ -270,13 +271,21 @@ impl Peer {
     }
 
     fn hear_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
-        if vote.state == Some(PeerState::Looking) {
+        let is_looking = vote.state == Some(PeerState::Looking);
+        if is_looking {
             self.shared.vitals.lock().reach(now_ms, from, true);
             self.note_applicant(now_ms, from);
             self.learn_pause(now_ms, from, &vote);
         }
         if let Some(election) = &mut self.election {
-            election.notification(now_ms, from, vote);
+            election.notification(now_ms, from, vote.clone());
+        }
+        if is_looking && let Some(reason) = self.reason_to_give_up(now_ms, from, &vote) {
+            self.leave(now_ms, reason);
+            // The vote counts in the next election, and may not be repeated soon.
+            if let Some(election) = &mut self.election {
+                election.notification(now_ms, from, vote);
+            }
         }
         self.poll_election(now_ms);
         self.recheck_promise(now_ms);
@@ -504,6 +513,7 @@ impl Peer {
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
             self.shared.meet(obstacle);
         }
+        self.note_unreachable_leader(now_ms, reason);
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
         self.doubts = Doubts::default();
@@ -563,9 +573,9 @@ impl Peer {
             return;
         }
         self.count_election(now_ms);
-        if let Some(election) = &self.election {
-            self.shared.heard = election.heard();
-        }
+        let Some(election) = &self.election else { return };
+        self.shared.heard = election.heard();
+        let connect_timeout_ms = election.unreachable.connect_timeout_ms();
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
             let patience_ms = if is_successor {
@@ -585,7 +595,7 @@ impl Peer {
                 &mut self.shared,
                 upstream,
                 leader,
-                is_observer,
+                connect_timeout_ms,
             ))
         };
     }

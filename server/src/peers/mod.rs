@@ -391,6 +391,7 @@ impl Peers {
                     .filter(|handshakes| handshakes.protects_dials())
                 {
                     Some(handshakes) => {
+                        self.inputs.push(Input::Progress { link: dialled.to });
                         handshakes.dial(self.poll.registry(), dialled, Greeting::default(), now_ms)
                     }
                     None => self.add_link(dialled.to, dialled.connection),

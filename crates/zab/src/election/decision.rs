@@ -1,6 +1,7 @@
 //! When an election is decided, and which vote is the better one.
 
-use super::{Election, ElectionOutput, Phase};
+use super::{Election, ElectionOutput, Phase, vote_of};
+use crate::notification::Notification;
 use crate::quorum::Sid;
 use crate::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
@@ -49,6 +50,20 @@ impl Election {
             peer_epoch: vote.peer_epoch,
             election_epoch: vote.election_epoch,
         });
+    }
+
+    /// Returns whether the sender of a notification has moved on from the decision: to a later
+    /// round, or to a better candidate. Its other votes may have been sent before the decision.
+    pub(crate) fn is_withdrawal(&self, notification: &Notification) -> bool {
+        let (decision, vote) = (self.vote(), vote_of(notification, 0));
+        vote.state == PeerState::Looking
+            && (vote.election_epoch, self.rank(&vote))
+                > (decision.election_epoch, self.rank(&decision))
+    }
+
+    /// Returns whether a voter has elected the leader of the decision, and has not left it since.
+    pub(crate) fn is_backer(&self, sid: Sid) -> bool {
+        self.backers.contains(&sid)
     }
 
     pub(super) fn is_refused(&self, vote: &Vote) -> bool {
@@ -110,9 +125,19 @@ impl Election {
 
     /// Returns whether a vote is better than the proposal.
     pub(super) fn is_better(&self, vote: &Vote) -> bool {
-        self.may_lead(vote.leader)
-            && !self.is_refused(vote)
-            && self.rank(vote) > self.rank(&self.proposal)
+        // A server that nobody could reach gives way to a history that is only equal to its own,
+        // since the other candidate may need its vote. It does so only with its first change in a
+        // round, so that its votes cannot go in circles.
+        let own = self.own_vote();
+        let gives_way = self.is_first_proposal
+            && self.unreachable.is_avoided(self.me)
+            && (vote.peer_epoch, vote.zxid) == (own.peer_epoch, own.zxid);
+        let outranks = self.rank(vote) > self.rank(&self.proposal);
+        let is_preferred = match vote.leader == self.me {
+            true => outranks,
+            false => (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader),
+        };
+        self.may_lead(vote.leader) && !self.is_refused(vote) && is_preferred
     }
 
     /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in

@@ -1,0 +1,64 @@
+//! Elected leaders whose quorum port did not answer (`unreachable-is-avoided`).
+//!
+//! Such a server still votes over its election port, and would win every election. So votes for it
+//! are ignored for a moment, in which the others can elect one of themselves. That is as safe as a
+//! partition of that server. If there is no quorum without it, it gets another try.
+
+use crate::quorum::Sid;
+use oxkeeper_proto::mutant;
+use std::collections::BTreeMap;
+
+/// How long a failure is remembered, milliseconds.
+const REMEMBER_MS: u64 = 60_000;
+/// For how long from the start of an election the votes are ignored, milliseconds.
+const AVOID_MS: u64 = 1000;
+/// The first timeout for a TCP connection to a leader, milliseconds. It allows for one lost SYN.
+const CONNECT_TIMEOUT_MS: u64 = 2000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Unreachable {
+    /// The time of each server's last failure. It includes this server if nobody connected to it.
+    failed_ms: BTreeMap<Sid, u64>,
+    /// The number of failures since this server last served.
+    failures: u32,
+    avoid_until_ms: Option<u64>,
+}
+
+impl Unreachable {
+    pub fn add(&mut self, now_ms: u64, leader: Sid) {
+        if !mutant!(UnreachableReelected) {
+            self.failed_ms.insert(leader, now_ms);
+            self.failures = self.failures.saturating_add(1);
+        }
+    }
+
+    /// Returns how long a learner may take to connect. The time doubles with each failure, since
+    /// the cause may be a slow name server.
+    pub fn connect_timeout_ms(&self) -> u64 {
+        CONNECT_TIMEOUT_MS << self.failures.min(16)
+    }
+
+    /// Notes that this server serves under a leader.
+    pub(super) fn reached(&mut self, leader: Sid) {
+        self.failed_ms.remove(&leader);
+        self.failures = 0;
+    }
+
+    pub(super) fn begin_election(&mut self, now_ms: u64) {
+        self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + REMEMBER_MS);
+        self.avoid_until_ms = Some(now_ms + AVOID_MS);
+    }
+
+    pub(super) fn advance(&mut self, now_ms: u64) {
+        self.avoid_until_ms.take_if(|until_ms| now_ms >= *until_ms);
+    }
+
+    pub(super) fn is_avoided(&self, sid: Sid) -> bool {
+        self.avoid_until_ms.is_some() && self.failed_ms.contains_key(&sid)
+    }
+
+    /// Returns whether a server was avoided, and nobody else has been elected in that time.
+    pub(super) fn is_due_for_retry(&self, sid: Sid) -> bool {
+        self.avoid_until_ms.is_none() && self.failed_ms.contains_key(&sid)
+    }
+}

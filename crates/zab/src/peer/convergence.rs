@@ -1,0 +1,73 @@
+//! Ends a role that was elected and cannot get to serve (`nobody-waits-in-vain`). ZooKeeper waits
+//! for `initLimit` in these cases.
+
+use super::{Peer, State};
+use crate::notification::Notification;
+use crate::quorum::Sid;
+use crate::shared::{LEADER_TIMED_OUT, Reason};
+use crate::silence::HEARTBEAT_MS;
+use crate::waiting::JoinStep;
+use oxkeeper_proto::mutant;
+
+/// A role that ends sooner than this without a connection says nothing about the quorum port: the
+/// votes have changed. Milliseconds.
+const MIN_ATTEMPT_MS: u64 = 5 * HEARTBEAT_MS;
+
+impl Peer {
+    /// Returns why the role has to end, now that another server is looking for a leader.
+    pub(super) fn reason_to_give_up(
+        &self,
+        now_ms: u64,
+        from: Sid,
+        vote: &Notification,
+    ) -> Option<Reason> {
+        let election = self.election.as_ref().filter(|_| !self.is_serving())?;
+        match &self.state {
+            State::Following(following) => {
+                let has_resigned = from == following.leader() && election.is_withdrawal(vote);
+                (has_resigned && !mutant!(ResignedLeaderAwaited))
+                    .then_some("the elected leader has given up")
+            }
+            State::Leading(leading) => {
+                let can_vote = self.shared.quorum.is_voter(from) && vote.zxid != -1;
+                // A named successor has no votes to go by, and gives up soon in any case. With an
+                // oracle a leader may need no follower.
+                let is_elected = election.is_backer(self.me());
+                let needs_votes =
+                    (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();
+                let is_overdue =
+                    leading.has_waited_longer(now_ms, election.unreachable.connect_timeout_ms());
+                let can_win = self.shared.quorum.is_reached(|sid| {
+                    sid == self.me()
+                        || leading.views().any(|learner| learner.sid == sid)
+                        || (election.is_backer(sid) && !is_overdue)
+                });
+                (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
+                    .then_some("the voters that still follow are no quorum")
+            }
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
+        }
+    }
+
+    /// Tells the election if the role is about to end because of the leader's quorum port.
+    pub(super) fn note_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
+        let is_unreachable = match &self.state {
+            State::Leading(leading) => leading.has_waited_longer(now_ms, MIN_ATTEMPT_MS),
+            State::Following(following) => match following.join_step() {
+                Some(JoinStep::Connecting(_)) => now_ms >= following.began_ms() + MIN_ATTEMPT_MS,
+                // The link has timed out while heartbeats came in over the election port.
+                _ => {
+                    reason == LEADER_TIMED_OUT
+                        && following.is_leased()
+                        && !self.is_out_of_touch(now_ms)
+                }
+            },
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
+        };
+        if let Some(leader) = self.upstream().filter(|_| is_unreachable)
+            && let Some(election) = &mut self.election
+        {
+            election.unreachable.add(now_ms, leader);
+        }
+    }
+}
