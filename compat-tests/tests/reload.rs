@@ -292,15 +292,13 @@ type Layout = (Vec<Subject>, Vec<Subject>, Vec<usize>);
 
 #[test]
 fn clients_of_members_keep_everything() {
-    let (java, old) = (Subject::Java39, Subject::Java38);
-    let cases: [(&str, Layout); 5] = [
+    let java = Subject::Java39;
+    let cases: [(&str, Layout); 3] = [
         ("follower, observer and leader", (vec![OURS; 3], vec![OURS], vec![0, 3, 2])),
-        ("under a Java leader", (vec![OURS, OURS, java], vec![OURS], vec![0, 3])),
         ("beside a Java follower", (vec![OURS, java, OURS], vec![], vec![0, 2])),
-        ("under a leader of 3.8", (vec![OURS, OURS, old], vec![], vec![1])),
         ("among five", (vec![OURS; 5], vec![], vec![4, 0])),
     ];
-    let usual = [cases[0].0, cases[1].0, cases[2].0];
+    let usual = [cases[0].0, cases[1].0];
     let cases = cases.into_iter().map(|(name, layout)| (name.to_owned(), layout)).collect();
     run_fixed_cases("reload", cases, &usual, |name, (voters, observers, reloaded)| {
         let files = TemporaryDirectory::new();
@@ -322,6 +320,34 @@ fn clients_of_members_keep_everything() {
                 (&ensemble.members[index].server, ensemble.address(other.expect("two of ours")));
             nobody_notices(server, &installations[index], Some(elsewhere), &format!("/{index}"));
             assert_ne!(ensemble.mode(index), Some(Mode::Leader));
+        }
+    });
+}
+
+/// A ZooKeeper leader does not tell whether a session has moved during the pause.
+#[test]
+fn under_a_java_leader_clients_read_on_and_a_stale_write_is_not_executed() {
+    let cases = [Subject::Java39, Subject::Java38].map(|java| (format!("under {java}"), java));
+    let usual = cases[0].0.clone();
+    run_fixed_cases("reload", cases.into(), &[&usual], |name, java| {
+        let files = TemporaryDirectory::new();
+        let plan = plan(&files.path, &[OURS, OURS, java], &[OURS]);
+        let mut ensemble = Ensemble::new(&format!("reload {name}"), &plan);
+        let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
+        ensemble.start_led_by(2);
+        for (index, installation) in &reloaded {
+            let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
+            let [mut watcher, mut stale] = [0, 1].map(|_| Client::open(server.address()));
+            assert_eq!(watcher.ask(&request::read(op::EXISTS, &path, true)).0, client::NO_NODE);
+
+            let pause = Pause::begin(server, installation);
+            stale.send(&request::create(&path, ""));
+            let mut moved = Client::with_session(ensemble.address(1), Some(&stale.session));
+            assert_eq!(pause.end().code, Some(0));
+
+            assert_eq!(stale.try_reply(), None);
+            moved.must(&request::create(&path, ""));
+            assert_eq!(watcher.sync(), [(CREATED, path)]);
         }
     });
 }

@@ -159,6 +159,18 @@ pub enum Mutant {
     AbandonedLeaderWaits,
     /// A learner keeps connecting to a leader that has given up.
     ResignedLeaderAwaited,
+    /// A leader proposes the writes of kept clients after it has named its successor.
+    ProposedDuringTransfer,
+    /// A leader names a successor whose quorum port the others cannot reach.
+    SuccessorUnreachable,
+    /// A leader names a successor that is about to stop.
+    SuccessorStopping,
+    /// A leadership transfer counts against the requests in flight, as a crash does.
+    TransferBlamesRequests,
+    /// With `oxkeeper.keepClientsMs=0` a leadership transfer disconnects all clients.
+    TransferDropsClients,
+    /// A connection whose session has moved writes again under the next leader.
+    MoveForgotten,
 }
 
 impl Mutant {
@@ -216,6 +228,17 @@ impl Mutant {
         (Self::ReloadedInFlight, "stopped-quiet"),
         (Self::WatchesNotCarried, "resumed-exactly"),
         (Self::LeaseBegunAnew, "told-before-expiry, over a reload"),
+        (Self::SilenceDisconnects, "silence-keeps-clients"),
+        (Self::KeptTooLongToFailOver, "silence-keeps-clients, the failover"),
+        (Self::ResignsOnSilence, "silence-is-noticed, no election possible"),
+        (Self::ExpiresWithoutQuorum, "no-expiry-without-quorum"),
+        (Self::TimeoutNeverGrows, "pauses-are-learned"),
+        (Self::UnreachableReelected, "unreachable-is-avoided"),
+        (Self::ProposedDuringTransfer, "handed-over-complete, kept clients"),
+        (Self::SuccessorUnreachable, "successor-is-fit, its port"),
+        (Self::SuccessorStopping, "successor-is-fit, its process"),
+        (Self::TransferBlamesRequests, "handed-on-once, over a transfer"),
+        (Self::TransferDropsClients, "a transfer keeps all clients"),
     ];
 
     /// Those that members with files of another history show, which the simulator seldom makes:
@@ -232,11 +255,16 @@ impl Mutant {
         (Self::SettledEarly, "settled-first"),
         (Self::StrayedClientWrites, "newest-home"),
         (Self::XidsShared, "own-answer"),
+        (Self::MoveForgotten, "newest-home, a client that only reads"),
     ];
 
-    /// One that needs a standstill of all members at once, which is rare: `tests/silence.rs` of
-    /// `zab` finds it.
-    pub const OF_STANDSTILLS: &[(Self, &str)] = &[(Self::StandstillCounts, "silence-while-awake")];
+    /// Those that need a standstill of all members at once, or a fault in the moment after an
+    /// election: `tests/silence.rs` of `zab` finds them.
+    pub const OF_TIMERS: &[(Self, &str)] = &[
+        (Self::StandstillCounts, "silence-while-awake"),
+        (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
+        (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),
+    ];
 }
 
 #[cfg(debug_assertions)]

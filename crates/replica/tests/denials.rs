@@ -70,6 +70,7 @@ impl Leader {
             is_ours: false,
             past: None,
             takes_leases: false,
+            takes_probes: false,
         };
         leader.receive(Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
         leader.receive(Packet::with_data(

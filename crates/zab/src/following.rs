@@ -10,12 +10,14 @@ mod broadcast;
 mod catch_up;
 mod handshake;
 mod leases;
+mod probes;
 
 use crate::config::Config;
 use crate::feeding::Feeding;
 use crate::output::{Output, PeerStep};
 use crate::packet::{Heartbeat, Packet, PacketKind, WANTS_TO_LEAD};
 use crate::peer::{Input, LearnerPort, LinkId};
+use crate::probe::{Probe, Prober};
 use crate::quorum::Sid;
 use crate::shared::{LEADER_TIMED_OUT, Reason, Shared};
 use bytes::Bytes;
@@ -103,6 +105,7 @@ pub(crate) struct Following {
     acknowledged: Zxid,
     /// The observers that an observer master feeds once it is up to date.
     feeding: Option<Feeding>,
+    prober: Prober,
 }
 
 impl Following {
@@ -143,6 +146,7 @@ impl Following {
             committed: shared.history.last_committed(),
             acknowledged: Zxid::ZERO,
             feeding: None,
+            prober: Prober::default(),
         };
         following.dial(shared, 0);
         following
@@ -237,6 +241,14 @@ impl Following {
     /// Why the role ends.
     pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
         match input {
+            _ if self.prober.owns(&input) => {
+                if let Some(reached) = self.prober.take(shared, &input) {
+                    self.send(shared, Probe::Port(reached).to_packet());
+                }
+            }
+            Input::Stopping(true) if self.prober.is_listening() => {
+                self.send(shared, Probe::Cancel.to_packet())
+            }
             Input::LinkUp { link } if self.link == Some(link) => {
                 self.register(now_ms, shared, link)
             }

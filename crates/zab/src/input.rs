@@ -132,7 +132,7 @@ pub enum Input {
         origin: SyncOrigin,
     },
     /// Asks an established leader to end its role as soon as everything that it has proposed is
-    /// committed. While [`crate::Peer::is_handing_over`], nothing should be proposed. A follower
+    /// committed. While [`crate::Peer::is_draining`], nothing should be proposed. A follower
     /// that is to lead asks its leader.
     HandOver {
         /// What it does afterwards.
@@ -140,6 +140,8 @@ pub enum Input {
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
     },
+    /// Whether this server is about to stop or reload. It is not named as a successor meanwhile.
+    Stopping(bool),
     /// What the oracle of an ensemble of two says (`oraclePath`; the file begins with `1` for yes):
     /// whether one server may go on alone. Given whenever the answer may have changed.
     Oracle {

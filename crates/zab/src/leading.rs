@@ -11,6 +11,7 @@ mod epoch;
 mod hand_over;
 mod heartbeats;
 mod progress;
+mod survey;
 mod syncs;
 
 use crate::learner::{Learner, Learners, Stage};
@@ -60,7 +61,7 @@ pub(crate) struct Leading {
     ping_ms: u64,
     ping_rounds: u64,
     heartbeats: Heartbeats,
-    hand_over: Option<HandOver>,
+    hand_over: Option<Box<HandOver>>,
     syncs: PendingSyncs,
     /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
     reconfiguration: Option<Reconfiguration>,
@@ -228,7 +229,7 @@ impl Leading {
     pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
         let has_link_ended = matches!(input, Input::LinkDown { .. });
         self.take(now_ms, shared, input)?;
-        self.finish_hand_over(now_ms, shared)?;
+        self.continue_hand_over(now_ms, shared)?;
         if has_link_ended { self.check_links(shared) } else { Ok(()) }
     }
 
@@ -253,7 +254,11 @@ impl Leading {
                     return self.packet(now_ms, shared, at, packet);
                 }
             }
-            Input::LinkUp { link } if self.is_standalone => {
+            _ if self.hand_over.as_ref().is_some_and(|it| it.owns(&input)) => {
+                self.take_own_probe(shared, &input)
+            }
+            // A cancelled probe may have connected just before.
+            Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::DIALLED != 0 => {
                 shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
             }
             Input::LinkUp { link } => self.learners.connect(now_ms, link),
@@ -276,7 +281,7 @@ impl Leading {
             }
             Input::Sync { origin } => self.sync(shared, origin),
             Input::HandOver { departure, to } => {
-                return self.begin_hand_over(now_ms, shared, departure, to);
+                self.begin_hand_over(now_ms, shared, departure, to)
             }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
@@ -284,6 +289,7 @@ impl Leading {
             | Input::Diverged { .. }
             | Input::Notification { .. }
             | Input::ElectionLink { .. }
+            | Input::Stopping(_)
             | Input::Oracle { .. } => {}
         }
         Ok(())
@@ -339,8 +345,9 @@ impl Leading {
                 self.acknowledged(shared, at, packet.zxid)
             }
             (Stage::CaughtUp | Stage::Serving, PacketKind::PING) => {
-                return self.pinged(now_ms, shared, at, &packet);
+                self.pinged(now_ms, shared, at, &packet)
             }
+            (Stage::Serving, PacketKind::PROBE) => self.take_probe(shared, at, &packet),
             (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
             (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
                 self.request(shared, at, packet)

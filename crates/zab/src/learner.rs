@@ -56,6 +56,8 @@ pub(crate) struct Learner {
     pub past: Option<Past>,
     /// It holds a lease if the leader grants one.
     pub takes_leases: bool,
+    /// See [`LearnerInfo::takes_probes`].
+    pub takes_probes: bool,
     /// The last transaction that it had before its catch-up.
     pub last: Zxid,
     /// See [`crate::SyncJob::wants_diff`].
@@ -91,6 +93,7 @@ impl Learner {
             is_ours: false,
             past: None,
             takes_leases: false,
+            takes_probes: false,
             last: Zxid::ZERO,
             wants_diff: false,
             source: Source::Memory,
@@ -339,6 +342,7 @@ impl Learners {
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
         (learner.is_ours, learner.past, learner.takes_leases) =
             (info.is_ours, info.past, info.takes_leases);
+        learner.takes_probes = info.takes_probes;
         learner.was_member = info.past.is_some_and(|past| past.was_member);
         learner.accepted = epoch_of(packet.zxid);
         true

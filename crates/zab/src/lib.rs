@@ -31,6 +31,7 @@ mod options;
 mod output;
 pub mod packet;
 pub mod peer;
+mod probe;
 mod quorum;
 mod reconfig;
 mod shared;

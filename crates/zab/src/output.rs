@@ -198,6 +198,12 @@ pub enum ClientEvent {
         /// The session.
         session: SessionId,
     },
+    /// Learner: a session was resumed on another server, so a connection that it still has here
+    /// must not write under the next leader.
+    Disowned {
+        /// The session.
+        session: SessionId,
+    },
     /// Learner: answer the leader with [`crate::Peer::answer_ping`] and the sessions that were
     /// heard from.
     Ping {

@@ -71,6 +71,10 @@ kinds! {
     INFORMANDACTIVATE = 19,
     /// Both ways, only between servers that have agreed on leases: a [`crate::Beat`].
     BEAT = 1001,
+    /// Both ways, only with [`LearnerInfo::takes_probes`]: a check before a leadership transfer.
+    PROBE = 1002,
+    /// Leader to such a learner: the session in the data was resumed on another server.
+    MOVED = 1003,
 }
 
 impl fmt::Display for PacketKind {
@@ -228,6 +232,8 @@ pub struct LearnerInfo {
     pub past: Option<Past>,
     /// Whether the learner holds a lease if its leader grants one. It says so behind its history.
     pub takes_leases: bool,
+    /// Whether it understands PROBE and MOVED, as Oxkeeper does from 0.3.0 on.
+    pub takes_probes: bool,
 }
 
 /// Marks what Oxkeeper servers add behind the bytes that Java reads.
@@ -432,15 +438,15 @@ impl LearnerInfo {
         let version =
             data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
         let added = data.get(20..).and_then(|rest| rest.strip_prefix(OURS));
+        let flags = added.and_then(|added| added.get(Past::BYTES)).copied().unwrap_or(0);
         Self {
             sid: long(0),
             protocol_version: version.unwrap_or(1),
             config_version: long(12),
             is_ours: added.is_some(),
             past: added.and_then(Past::decode),
-            takes_leases: added
-                .and_then(|added| added.get(Past::BYTES))
-                .is_some_and(|flags| flags & 1 != 0),
+            takes_leases: flags & 1 != 0,
+            takes_probes: flags & 2 != 0,
         }
     }
 
@@ -455,7 +461,7 @@ impl LearnerInfo {
         }
         if let Some(past) = &self.past {
             past.encode(&mut out);
-            out.push(u8::from(self.takes_leases));
+            out.push(u8::from(self.takes_leases) | u8::from(self.takes_probes) << 1);
         }
         out.into()
     }
@@ -565,6 +571,7 @@ mod tests {
             is_ours: false,
             past: None,
             takes_leases: false,
+            takes_probes: false,
         };
         let transaction = hex("03000019ece10000 00000002 0000000100000003 000001a2015f890c \
                                00000005 00000002 2f61 00000001 32 00000001 00000002 \
@@ -696,6 +703,7 @@ mod tests {
                 is_ours: false,
                 past: None,
                 takes_leases: false,
+                takes_probes: false,
             }
             .encode();
             let info = LearnerInfo::decode(Some(&whole[..length]));
@@ -707,7 +715,8 @@ mod tests {
                     config_version: config,
                     is_ours: false,
                     past: None,
-                    takes_leases: false
+                    takes_leases: false,
+                    takes_probes: false
                 }
             );
         }

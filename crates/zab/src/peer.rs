@@ -167,6 +167,7 @@ impl Peer {
         match input {
             Input::CutRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
             Input::Tick => self.shared.awake.tick(now_ms),
+            Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
             Input::HandOver { departure, .. } => self.is_retired |= departure == Departure::Stop,
             _ => {}
         }
@@ -415,6 +416,15 @@ impl Peer {
         }
     }
 
+    /// Tells the other learners that a session was resumed on the one with this
+    /// [first link](Self::first_link), or on this leader. The next leader knows no owners, so each
+    /// server has to know which of its connections are stale (`newest-home`).
+    pub fn announce_move(&mut self, session: SessionId, owner: Option<LinkId>) {
+        if let State::Leading(leading) = &self.state {
+            leading.announce_move(&mut self.shared, session, owner);
+        }
+    }
+
     fn handle_without_role(&mut self, now_ms: u64, input: Input) {
         match input {
             Input::Done { step } => {
@@ -517,9 +527,13 @@ impl Peer {
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
         self.doubts = Doubts::default();
-        let links: Vec<LinkId> = match &self.state {
-            State::Leading(leading) => leading.links().collect(),
+        let links: Vec<LinkId> = match &mut self.state {
+            State::Leading(leading) => {
+                leading.end_probes(&mut self.shared);
+                leading.links().collect()
+            }
             State::Following(following) => {
+                following.end_probes(&mut self.shared);
                 let observers = following.feeding().into_iter().flat_map(Feeding::links);
                 following.link().into_iter().chain(observers).collect()
             }

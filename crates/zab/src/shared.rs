@@ -47,6 +47,8 @@ pub(crate) struct Shared {
     pub designated: Option<Sid>,
     /// The server that leads next without an election, since the last leader has handed over to it.
     pub successor: Option<Sid>,
+    /// See [`crate::Input::Stopping`].
+    pub is_stopping: bool,
     pub awake: Awake,
     pub vitals: Arc<Vitals>,
     pub history: History,
@@ -115,6 +117,7 @@ impl Shared {
             config_has_changed: false,
             designated: None,
             successor: None,
+            is_stopping: false,
             awake: Awake::default(),
             vitals: Vitals::new(options.me),
             options,

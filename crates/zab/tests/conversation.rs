@@ -149,6 +149,7 @@ impl Server {
                 Output::Client(ClientEvent::Revalidated { session, is_valid }) => {
                     format!("revalidated {} {is_valid}", session.0)
                 }
+                Output::Client(ClientEvent::Disowned { session }) => format!("disowned {session}"),
                 Output::Client(ClientEvent::Moved { session }) => format!("moved {}", session.0),
                 Output::Client(ClientEvent::Synced) => "synced".to_owned(),
                 Output::Client(ClientEvent::SyncDone { ticket }) => format!("sync {ticket} done"),
@@ -692,6 +693,7 @@ fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
         is_ours: false,
         past: None,
         takes_leases: false,
+        takes_probes: false,
     };
     Packet::with_data(kind, z(accepted, 0), info.encode())
 }
@@ -946,6 +948,7 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         is_ours: true,
         past: None,
         takes_leases: false,
+        takes_probes: false,
     };
     server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
     assert_eq!(
@@ -977,6 +980,7 @@ fn another_history_is_replaced_and_not_continued() {
             is_ours: true,
             past: Some(past),
             takes_leases: false,
+            takes_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1113,6 +1117,7 @@ fn learners_that_cannot_be_led_are_dropped() {
         is_ours: false,
         past: None,
         takes_leases: false,
+        takes_probes: false,
     };
     let old_protocol = LearnerInfo {
         sid: Some(2),
@@ -1121,6 +1126,7 @@ fn learners_that_cannot_be_led_are_dropped() {
         is_ours: false,
         past: None,
         takes_leases: false,
+        takes_probes: false,
     };
     let cases: [(&str, Vec<Packet>); 5] = [
         (
@@ -1187,6 +1193,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
             is_ours: true,
             past,
             takes_leases: false,
+            takes_probes: false,
         };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
@@ -1351,6 +1358,7 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
             is_ours: true,
             past: Some(past),
             takes_leases: false,
+            takes_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1933,6 +1941,7 @@ fn a_server_outside_the_configuration_is_known_when_it_returns() {
             is_ours: true,
             past: None,
             takes_leases: false,
+            takes_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()));

@@ -4,9 +4,10 @@
 use bytes::Bytes;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
+use oxkeeper_zab::packet::Heartbeat;
 use oxkeeper_zab::{
     ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
-    Output, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
+    Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid, encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,6 +22,8 @@ struct World {
     peers: Vec<Peer>,
     now_ms: u64,
     listens: [bool; 3],
+    /// Members whose quorum port drops new connections.
+    blocked: BTreeSet<usize>,
     links: BTreeMap<End, End>,
     next_link: u64,
     /// Directions in which nothing arrives.
@@ -31,6 +34,7 @@ struct World {
     inputs: [VecDeque<Input>; 3],
     /// The member that says as little as Java's.
     java: Option<usize>,
+    dies_when_named: bool,
 }
 
 impl World {
@@ -51,12 +55,14 @@ impl World {
             peers: (1..=3).map(peer).collect(),
             now_ms: 0,
             listens: [false; 3],
+            blocked: BTreeSet::new(),
             links: BTreeMap::new(),
             next_link: 1,
             muted: BTreeSet::new(),
             asleep: BTreeSet::new(),
             inputs: Default::default(),
             java,
+            dies_when_named: false,
         };
         world.run(3000);
         assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
@@ -127,6 +133,9 @@ impl World {
             Output::Peer(PeerStep::Listen { on, .. }) => self.listens[at] = on,
             Output::Peer(PeerStep::Dial { link, leader, .. }) => {
                 let to = leader.0 as usize - 1;
+                if self.blocked.contains(&to) {
+                    return;
+                }
                 if !self.listens[to] || self.is_muted(at, to) || self.is_muted(to, at) {
                     return self.inputs[at].push_back(Input::LinkDown { link });
                 }
@@ -140,6 +149,11 @@ impl World {
                 let Some((to, link)) = self.links.get(&(at, link)).copied() else { return };
                 if self.java == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
                     packet.data = packet.data.map(|data| data.slice(..20));
+                }
+                if self.dies_when_named && packet.kind == PacketKind::PING {
+                    let named =
+                        Heartbeat::decode(packet.data.as_deref()).and_then(|it| it.successor);
+                    self.asleep.extend(named.map(|sid| sid.0 as usize - 1));
                 }
                 self.send(at, to, Input::Packet { link, packet });
             }
@@ -164,6 +178,19 @@ impl World {
         if !self.is_muted(from, to) {
             self.inputs[to].push_back(input);
         }
+    }
+
+    fn reset_links(&mut self) {
+        for (at, link) in std::mem::take(&mut self.links).into_keys() {
+            self.inputs[at].push_back(Input::LinkDown { link });
+        }
+    }
+
+    /// Gives a member the vote of another one for itself, in a later round.
+    fn vote_again(&mut self, from: usize, to: usize) {
+        let (sid, config) = (Sid(from as i64 + 1), self.peers[from].config().to_text());
+        let message = encode_notification(PeerState::Looking, sid, 0, 9, 1, &config);
+        self.peers[to].handle(self.now_ms, Input::Notification { from: sid, message });
     }
 
     fn propose(&mut self, at: usize) {
@@ -234,12 +261,113 @@ fn a_standstill_of_all_members_elects_nobody() {
 
 #[test]
 #[cfg(debug_assertions)]
-fn the_mutant_of_standstills_is_found() {
-    let [(bug, _)] = Mutant::OF_STANDSTILLS else { panic!("each needs a test") };
-    mutant::select(Some(*bug));
-    let outcome = std::panic::catch_unwind(a_standstill_of_all_members_elects_nobody);
-    mutant::select(None);
-    assert!(outcome.is_err(), "{bug:?}");
+fn each_mutant_of_timers_is_found() {
+    let tests: [fn(); 3] = [
+        a_standstill_of_all_members_elects_nobody,
+        an_elected_leader_gives_up_when_its_voters_have_left,
+        a_learner_leaves_a_leader_that_has_given_up,
+    ];
+    assert_eq!(tests.len(), Mutant::OF_TIMERS.len());
+    for ((bug, _), test) in Mutant::OF_TIMERS.iter().zip(tests) {
+        mutant::select(Some(*bug));
+        let outcome = std::panic::catch_unwind(test);
+        mutant::select(None);
+        assert!(outcome.is_err(), "{bug:?}");
+    }
+}
+
+/// Returns an ensemble that has just elected member 2, and cannot connect to it.
+fn with_unreachable_winner() -> World {
+    let mut world = World::new(None);
+    world.blocked.insert(2);
+    world.reset_links();
+    world.run(300);
+    assert!(world.peers.iter().all(|peer| peer.leader() == Some(Sid(3)) && !peer.is_serving()));
+    world
+}
+
+#[test]
+fn an_elected_leader_gives_up_when_its_voters_have_left() {
+    let mut world = with_unreachable_winner();
+    world.vote_again(0, 2);
+    assert_eq!(world.peers[2].role(), Role::Leading, "member 1 may still connect");
+    world.vote_again(1, 2);
+    assert_eq!(world.peers[2].role(), Role::Looking);
+}
+
+#[test]
+fn a_learner_leaves_a_leader_that_has_given_up() {
+    let mut world = with_unreachable_winner();
+    world.vote_again(1, 0);
+    assert_eq!(world.peers[0].role(), Role::Following);
+    world.vote_again(2, 0);
+    assert_eq!(world.peers[0].role(), Role::Looking);
+}
+
+#[test]
+fn an_unreachable_winner_is_replaced_even_if_its_vote_is_needed() {
+    for down in [None, Some(0)] {
+        let mut world = with_unreachable_winner();
+        world.asleep.extend(down);
+        world.run(3000);
+        assert_eq!(world.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
+    }
+}
+
+#[test]
+fn an_unreachable_server_with_the_only_full_history_is_tried_again() {
+    let mut world = World::new(None);
+    world.asleep.insert(0);
+    world.muted.insert((2, 1));
+    world.propose(2);
+    world.run(INTERVAL_MS);
+    world.muted.clear();
+    world.blocked.insert(2);
+    world.reset_links();
+    world.run(2500);
+    world.blocked.clear();
+    world.run(2000);
+    assert_eq!(world.roles()[1..], [Role::Following, Role::Leading]);
+}
+
+#[test]
+fn a_leader_outlasts_an_outage_in_which_nobody_can_be_elected() {
+    let mut world = World::new(None);
+    world.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
+    world.run(5000);
+    assert!(world.peers.iter().all(|peer| peer.is_serving() && peer.is_isolated()));
+    world.run(u64::from(SYNC_LIMIT) * TICK_MS - 4800);
+    assert_eq!(world.roles(), [Role::Looking; 3], "but not beyond syncLimit");
+}
+
+#[test]
+fn pauses_raise_the_silence_timeout_until_a_calm_minute_has_passed() {
+    let mut world = World::new(None);
+    let is_replaced = |world: &mut World, pause_ms, calm_ms| {
+        let leader = world.roles().iter().position(|role| *role == Role::Leading).unwrap();
+        world.asleep.insert(leader);
+        world.run(pause_ms);
+        world.asleep.clear();
+        world.run(calm_ms);
+        world.roles()[leader] != Role::Leading
+    };
+    assert!(is_replaced(&mut world, 2000, 7000));
+    assert!((0..20).all(|_| !is_replaced(&mut world, 2000, 7000)));
+    assert!(is_replaced(&mut world, 2700, 61_000), "a longer silence may be a death");
+    assert!(is_replaced(&mut world, 1000, 1000));
+}
+
+#[test]
+fn a_leader_stays_if_no_follower_can_take_over() {
+    let mut world = World::new(None);
+    world.blocked.insert(0);
+    world.peers[1].handle(world.now_ms, Input::Stopping(true));
+    world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+    world.run(500);
+    assert!(world.listens[0] && !world.peers[2].is_draining(), "writes continue");
+    world.run(1000);
+    assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
+    assert_eq!((world.listens, world.peers[2].is_handing_over()), ([false, false, true], false));
 }
 
 #[test]
@@ -299,12 +427,14 @@ fn a_follower_may_ask_to_lead() {
     assert!(!world.peers[0].may_hand_over(Some(Sid(1))), "Java's server would not follow");
 }
 
-/// The successor has died, or cannot be reached: an election follows.
+/// The successor dies in the moment in which it is named.
 #[test]
 fn a_hand_over_to_nobody_costs_an_election() {
     let mut world = World::new(None);
-    world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
-    world.asleep.insert(1);
+    world.dies_when_named = true;
+    let to = Some(Sid(2));
+    world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to });
     world.run(5000);
     assert_eq!((world.roles()[0], world.roles()[2]), (Role::Following, Role::Leading));
+    assert_eq!(world.found_after(ElectionCause::HandOver), [1, 0, 1]);
 }

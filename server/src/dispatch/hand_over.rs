@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// How long clients have for the answers to their last requests.
 const CLIENTS_LIMIT: Duration = Duration::from_millis(500);
 /// The core gives up earlier, unless its lock is held for long.
-const LEADER_LIMIT: Duration = Duration::from_secs(2);
+const LEADER_LIMIT: Duration = Duration::from_secs(7);
 const INTERVAL: Duration = Duration::from_millis(1);
 
 /// What an operator wants of a member.
@@ -48,9 +48,17 @@ pub fn ask(dispatcher: &Dispatcher, wish: Wish) -> bool {
     true
 }
 
+/// Sets whether this server is about to stop or reload, so that no leader names it as successor.
+pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
+    if dispatcher.links.is_some() {
+        dispatcher.handle(dispatcher.services.now(), [Input::Stopping(is_stopping)]);
+    }
+}
+
 /// Sends the clients of this server away, and then lets a follower take over if this server leads
 /// an ensemble.
 pub fn before_stop(dispatcher: &Dispatcher) {
+    set_stopping(dispatcher, true);
     dispatcher.services.leave();
     dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
     let has_clients = || {

@@ -118,6 +118,7 @@ impl HealthNotes {
             applicants: peer.applicants().clone(),
             waiting: peer.waiting(now_ms),
             is_stalled: peer.is_stalled(),
+            is_isolated: peer.is_isolated(),
             last_proposed: peer.last_proposed(),
         }
     }

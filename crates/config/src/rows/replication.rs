@@ -8,7 +8,8 @@ options! {
         an observer.",
 
     /// How long the leader may be silent before the members elect another. Round-trip times between
-    /// members are added to it. With 0, `syncLimit` decides, as in ZooKeeper, and session leases
+    /// members are added to it, and it grows temporarily after leader pauses.
+    /// With 0, `syncLimit` decides, as in ZooKeeper, and session leases
     /// are disabled. (Oxkeeper only.)
     "oxkeeper.leaderSilenceMs" => {
         place: FileOrProperty, kind: ZeroOrInt { min: 300, max: i32::MAX as i64 }, default: "700",
@@ -19,7 +20,8 @@ options! {
     /// For how long after the last message from a leader clients stay connected. They can read
     /// meanwhile, and their writes wait for the next leader. New clients wait equally long for a
     /// leader. The default and maximum is `tickTime` times `syncLimit`. With 0, a member without a
-    /// leader disconnects all clients, as ZooKeeper does. (Oxkeeper only.)
+    /// leader disconnects all clients, as ZooKeeper does, except during a leadership transfer.
+    /// (Oxkeeper only.)
     "oxkeeper.keepClientsMs" => {
         place: FileOrProperty, kind: int(0, i32::MAX as i64), unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.keep_clients_ms = Some(v.u64()))),
@@ -73,7 +75,8 @@ options! {
     }
 
     /// An elected leader that has waited longer than this for a quorum to connect gives up as soon
-    /// as one of its voters starts a new election. With -1 it waits for `initLimit`.
+    /// as one of its voters starts a new election. With -1 it gives up when the remaining voters
+    /// are no quorum.
     "leader.maxTimeToWaitForEpoch" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
         guide_title: "maxTimeToWaitForEpoch",
@@ -82,7 +85,8 @@ options! {
         })),
     }
 
-    /// How long a learner may take to connect to the leader; 0 means `initLimit`.
+    /// How long a learner may take to connect to the leader; 0 means `initLimit`. The first
+    /// attempt is limited to 2 s, and each further one to twice as long.
     "connectToLearnerMasterLimit" => {
         place: File, kind: ANY_INT, default: "0", unit: "ticks",
         status: EnsembleOnly(Set(|m, v| {

@@ -624,6 +624,7 @@ mod tests {
             waiting: (role == Role::Looking)
                 .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
             is_stalled: false,
+            is_isolated: false,
             last_proposed: Zxid::new(1, 7),
         };
         let service = ServiceFacts {
@@ -816,6 +817,14 @@ mod tests {
                 .extend([1, 2].map(|sid| (Sid(sid), Member::participant("::", 2888, 3888))));
         });
         assert_eq!(found(&facts), [(Kind::MemberAddress, Severity::Warning, Some(2))]);
+    }
+
+    #[test]
+    fn an_isolated_server_warns_while_it_keeps_its_role() {
+        for role in [Role::Leading, Role::Following] {
+            let facts = changed(member(role), |_, ensemble| ensemble.is_isolated = true);
+            assert_eq!(found(&facts), [(Kind::NoQuorum, Severity::Warning, None)]);
+        }
     }
 
     #[test]

@@ -86,6 +86,8 @@ pub struct EnsembleFacts {
     pub waiting: Option<Waiting>,
     /// The leader has found that it cannot commit.
     pub is_stalled: bool,
+    /// This server hears neither a leader nor a quorum, and refuses new clients.
+    pub is_isolated: bool,
     /// The last proposal.
     pub last_proposed: Zxid,
 }

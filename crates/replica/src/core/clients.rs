@@ -3,7 +3,7 @@
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
-use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_proto::{SessionId, Zxid, mutant};
 
 /// The connection that may write for a session.
 #[derive(Clone, Copy)]
@@ -14,6 +14,8 @@ struct Attached {
     /// The timeout of the connection, milliseconds. That of a resumed session may differ from the
     /// one in the tree.
     timeout_ms: i32,
+    /// The leader has reported that the client has resumed its session on another server since.
+    has_moved: bool,
 }
 
 /// Global sessions and their connections.
@@ -43,11 +45,6 @@ impl Clients {
         self.attached.get(&session).map(|attached| attached.since)
     }
 
-    /// Returns the timeout of the session's connection, milliseconds.
-    pub fn timeout_ms(&self, session: SessionId) -> Option<i32> {
-        self.attached.get(&session).map(|attached| attached.timeout_ms)
-    }
-
     /// Returns all sessions with a connection, and its timeout in milliseconds.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
@@ -72,7 +69,9 @@ impl Clients {
         since: Zxid,
         timeout_ms: i32,
     ) -> Option<ConnId> {
-        let old = self.attached.insert(session, Attached { connection, since, timeout_ms });
+        let old = self
+            .attached
+            .insert(session, Attached { connection, since, timeout_ms, has_moved: false });
         self.prove(session);
         old.map(|old| old.connection)
     }
@@ -116,8 +115,16 @@ impl Clients {
         }
     }
 
-    /// Returns whether the session has written elsewhere since it wrote here.
+    /// Notes that the session was resumed on another server.
+    pub fn disown(&mut self, session: SessionId) {
+        if let Some(attached) = self.attached.get_mut(&session) {
+            attached.has_moved = !mutant!(MoveForgotten);
+        }
+    }
+
+    /// Returns whether the session has moved, or has written elsewhere since it wrote here.
     pub fn has_strayed(&self, session: SessionId) -> bool {
         self.strayed.contains(&session)
+            || self.attached.get(&session).is_some_and(|it| it.has_moved)
     }
 }

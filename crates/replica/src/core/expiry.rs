@@ -66,7 +66,7 @@ impl Core {
     /// Returns when a tick has something to do for expiries.
     pub(super) fn next_expiry_ms(&self) -> Option<u64> {
         let expires = matches!(self.role, Role::Leading)
-            && !self.zab.is_handing_over()
+            && !self.zab.is_draining()
             && !self.is_expiry_waiting();
         let global = self
             .sessions
@@ -127,7 +127,7 @@ impl Core {
     /// for the sessions which it does not name. So none may expire before all are entered.
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
         self.enter_reports();
-        if !matches!(self.role, Role::Leading) || self.zab.is_handing_over() {
+        if !matches!(self.role, Role::Leading) || self.zab.is_draining() {
             return;
         }
         self.watch_quorum(now);

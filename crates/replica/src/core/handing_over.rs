@@ -4,6 +4,7 @@
 use super::leading::LearnerRequest;
 use super::{Core, Input, Role};
 use crate::request::Now;
+use oxkeeper_proto::mutant;
 use oxkeeper_tree::Tree;
 
 /// A request that waits.
@@ -17,12 +18,14 @@ impl Core {
     /// Keeps a request that needs a transaction while this leader hands over. Returns all other
     /// inputs.
     pub(super) fn hold_back(&mut self, input: Input) -> Option<Input> {
-        let is_held = matches!(
-            input,
-            Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. }
-        );
+        let is_held = match input {
+            Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. } => true,
+            // It releases the writes of a kept client.
+            Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
+            _ => false,
+        };
         // What is due now is found again by the next leader.
-        if !self.zab.is_handing_over() || !(is_held || matches!(input, Input::Reap { .. })) {
+        if !self.zab.is_draining() || !(is_held || matches!(input, Input::Reap { .. })) {
             return Some(input);
         }
         if is_held {
@@ -34,7 +37,7 @@ impl Core {
     /// As [`Self::hold_back`], for requests of learners. One may come in with the packet at which
     /// the leader gives up handing over, and must not overtake those that still wait.
     pub(super) fn hold_back_learner(&mut self, request: LearnerRequest) -> Option<LearnerRequest> {
-        if (!self.zab.is_handing_over() && self.held.is_empty())
+        if (!self.zab.is_draining() && self.held.is_empty())
             || matches!(request, LearnerRequest::Touch(..))
         {
             return Some(request);
@@ -45,7 +48,7 @@ impl Core {
 
     /// Handles what has waited, once the role has ended or goes on after all.
     pub(super) fn release_held(&mut self, now: Now, tree: &Tree) {
-        if self.zab.is_handing_over() {
+        if self.zab.is_draining() {
             return;
         }
         for held in std::mem::take(&mut self.held) {

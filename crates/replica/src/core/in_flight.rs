@@ -35,7 +35,7 @@ pub(super) struct InFlight {
     pub identities: Option<Identities>,
     /// Number of the request in its transaction.
     pub cxid: i32,
-    /// An earlier leader has got the request, too.
+    /// An earlier leader has failed while it had the request.
     pub was_handed_on: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,

@@ -190,6 +190,8 @@ pub enum Input {
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
     },
+    /// Whether this server is about to stop or reload, and must not be named as a successor.
+    Stopping(bool),
     /// The oracle of an ensemble of two was read.
     Oracle {
         /// Its verdict; `None` if it could not be read.

@@ -27,10 +27,11 @@ use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
-use oxkeeper_zab::{DiskStep, Tenure};
+use oxkeeper_zab::{DiskStep, ElectionCause, Tenure};
 use std::collections::BTreeMap;
 
-/// The largest request that goes to a second leader, with the identities of its client.
+/// The largest request that goes to the successor of a crashed leader, with the identities of its
+/// client.
 const MOST_HANDED_ON_BYTES: usize = 64 << 10;
 /// How long the clients of a reloaded member wait without the prospect of a leader, milliseconds.
 /// A working leader is none before it has answered, and the new process first has to resolve
@@ -40,8 +41,9 @@ const RELOADED_PATIENCE_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
 enum Held {
-    /// `is_again`: an earlier leader has got it and has not carried it out.
-    Write { write: Write, is_again: bool },
+    /// `is_again`: an earlier leader has got it and has not carried it out. `is_suspect`: such a
+    /// leader has failed.
+    Write { write: Write, is_again: bool, is_suspect: bool },
     /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is
     /// closed, as by ZooKeeper.
     Dropped,
@@ -72,14 +74,20 @@ pub(super) struct Keeping {
     /// The clients come from the process before a reload, and this one has not served yet. They
     /// are kept whatever `limit_ms` says, and none of their requests was in flight.
     is_reloaded: bool,
-    /// The leader takes the kept sessions for those of a link that is gone ([`Core::claim`]).
-    must_claim: bool,
+    /// Why the role has ended whose clients are kept.
+    cause: Option<ElectionCause>,
 }
 
 impl Keeping {
     /// Whether clients outlast a role that has not served, and new ones wait for a leader.
     fn is_on(&self) -> bool {
-        self.limit_ms > 0 || self.is_reloaded
+        self.limit_ms > 0 || self.is_reloaded || self.is_transfer()
+    }
+
+    /// Whether the role has ended with a leadership transfer. Clients are then kept whatever
+    /// `limit_ms` says.
+    fn is_transfer(&self) -> bool {
+        self.cause == Some(ElectionCause::HandOver) && !mutant!(TransferDropsClients)
     }
 }
 
@@ -167,8 +175,15 @@ impl Core {
         }
         let role = std::mem::replace(&mut self.role, Role::Looking);
         let confirmed_ms = self.zab.confirmed_ms();
-        let until_ms = confirmed_ms + self.keeping.limit_ms;
-        let is_in_time = self.keeping.limit_ms > 0 && until_ms > now.mono_ms;
+        if matches!(role, Role::Leading | Role::Learning(_)) {
+            self.keeping.cause = self.zab.election_cause();
+        }
+        let limit_ms = match self.keeping.is_transfer() {
+            true => self.zab.sync_limit_ms(),
+            false => self.keeping.limit_ms,
+        };
+        let until_ms = confirmed_ms + limit_ms;
+        let is_in_time = limit_ms > 0 && until_ms > now.mono_ms;
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
@@ -367,11 +382,11 @@ impl Core {
             return self.close(connection);
         }
         let is_first = !self.keeping.held.contains_key(&connection);
-        self.keeping
-            .held
-            .entry(connection)
-            .or_default()
-            .push(Held::Write { write, is_again: false });
+        self.keeping.held.entry(connection).or_default().push(Held::Write {
+            write,
+            is_again: false,
+            is_suspect: false,
+        });
         if is_first && matches!(self.role, Role::Leading | Role::Learning(_)) {
             self.ask_if_open(connection);
         }
@@ -450,7 +465,6 @@ impl Core {
         // here when the answer comes never will be.
         let is_same_leader =
             self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
-        self.keeping.must_claim = is_same_leader && !self.zab.settles_by_sync();
         if is_same_leader && self.zab.settles_by_sync() && !self.is_settled() {
             self.role = Role::Returning;
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
@@ -565,15 +579,21 @@ impl Core {
         if !self.is_here(session, connection) {
             return self.forget_write(connection);
         }
-        // `handed-on-once`: the request may be the reason why the last leader is gone, and a large
-        // one is the most likely to be. Handed on without a limit, it would end one leader after
-        // the other.
+        // `handed-on-once`: the request may be the reason why the last leader has failed. Handed on
+        // without a limit, it would bring down one leader after the other. A large one is the most
+        // likely to cause a crash. It does not cause silence, since heartbeats bypass requests.
         let was_handed_on = entry.was_handed_on && !mutant!(HandedOnAgain);
-        let may_hand_on = !was_handed_on && entry.bytes() <= MOST_HANDED_ON_BYTES;
+        let (may_hand_on, is_suspect) = match self.keeping.cause {
+            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => {
+                (true, was_handed_on)
+            }
+            Some(ElectionCause::Silence) => (!was_handed_on, true),
+            _ => (!was_handed_on && entry.bytes() <= MOST_HANDED_ON_BYTES, true),
+        };
         let held = match entry.awaits {
             Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
-                Held::Write { write: entry.into_write(), is_again: true }
+                Held::Write { write: entry.into_write(), is_again: true, is_suspect }
             }
             Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => {
                 Held::Answer(entry)
@@ -611,9 +631,7 @@ impl Core {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
-        if self.clients.unproven.remove(&session) && self.keeping.must_claim {
-            self.claim(session);
-        }
+        self.clients.unproven.remove(&session);
         // `owner-follows`: a new leader knows no owner until a session's first write.
         if matches!(self.role, Role::Leading)
             && self.sessions.get(session).is_some_and(|session| session.owner.is_none())
@@ -623,14 +641,14 @@ impl Core {
         }
         for held in held {
             match held {
-                Held::Write { write, is_again } => {
+                Held::Write { write, is_again, is_suspect } => {
                     self.cxids.is_handed_on = is_again;
                     self.counts.handed_on += u64::from(is_again);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
                     self.in_flight
                         .range_mut(before..)
-                        .for_each(|entry| entry.was_handed_on = is_again);
+                        .for_each(|entry| entry.was_handed_on = is_suspect);
                 }
                 Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),
@@ -642,7 +660,7 @@ impl Core {
     /// Keeps a request that was proposed here until it is answered.
     #[inline]
     pub(super) fn remember_request(&mut self, body: Bytes, identities: crate::request::Identities) {
-        if self.keeping.limit_ms > 0
+        if !self.zab.is_standalone()
             && let Some(last) = self.in_flight.back_mut()
         {
             (last.body, last.identities) = (body, Some(identities));

@@ -292,6 +292,8 @@ impl Core {
     /// Makes this the owner of the session, and closes the connection of this server that it had
     /// before.
     fn transfer_session(&mut self, session: SessionId, owner: Owner) {
+        let link = if let Owner::Link(link) = owner { Some(link) } else { None };
+        self.zab.announce_move(session, link);
         if let Some(Owner::Connection(old)) =
             self.sessions.attach(session, Some(owner)).filter(|old| *old != owner)
         {

@@ -7,7 +7,7 @@ use crate::outcome;
 use crate::request::{ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi};
 use bytes::Bytes;
 use log::warn;
-use oxkeeper_proto::collections::{HashMap, HashSet};
+use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::txn;
 use oxkeeper_proto::{
@@ -22,8 +22,6 @@ pub(super) struct Learning {
     /// Clients that resume a session and wait for the leader's answer, oldest question first. With
     /// each the timeout.
     pub returning: HashMap<SessionId, VecDeque<(ConnId, i32)>>,
-    /// Sessions whose next answer is that to [`Core::claim`].
-    claimed: HashSet<SessionId>,
 }
 
 /// Sessions.
@@ -73,20 +71,6 @@ impl Core {
         self.zab.revalidate(session, timeout_ms);
     }
 
-    /// Makes this member's link the owner of a kept session, before its first write.
-    ///
-    /// For a ZooKeeper leader a session belongs to a link, not to a member. After a reload it would
-    /// refuse each write with `SESSION_MOVED`, and the client would lose its connection. The leader
-    /// handles the packets of a link in order, so the write need not wait for the answer.
-    pub(super) fn claim(&mut self, session: SessionId) {
-        if let Role::Learning(learning) = &mut self.role
-            && let Some(timeout_ms) = self.clients.timeout_ms(session)
-        {
-            learning.claimed.insert(session);
-            self.zab.revalidate(session, timeout_ms);
-        }
-    }
-
     /// Returns the number of sessions about which the leader has been asked, and has not answered.
     pub fn pending_revalidations(&self) -> usize {
         if let Role::Learning(learning) = &self.role { learning.returning.len() } else { 0 }
@@ -95,10 +79,6 @@ impl Core {
     /// Handles the leader's answer to [`Self::revalidate`].
     pub(super) fn revalidated(&mut self, tree: &Tree, session: SessionId, is_valid: bool) {
         let Role::Learning(learning) = &mut self.role else { return };
-        // If the session has expired, the write behind the claim is refused for that reason.
-        if learning.claimed.remove(&session) {
-            return;
-        }
         let Some(waiting) = learning.returning.get_mut(&session) else {
             return warn!(
                 "The leader has answered for session {session}, for which it was not asked"

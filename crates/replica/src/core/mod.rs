@@ -365,7 +365,7 @@ impl Core {
 
     #[inline(always)]
     fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
-        if !self.zab.is_handing_over() {
+        if !self.zab.is_draining() {
             self.dispatch(now, tree, input);
         } else if let Some(input) = self.hold_back(input) {
             self.dispatch(now, tree, input);
@@ -457,6 +457,7 @@ impl Core {
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
             Input::Oracle { says } => self.zab.handle(at, Zab::Oracle { says }),
+            Input::Stopping(is_stopping) => self.zab.handle(at, Zab::Stopping(is_stopping)),
             Input::HandOver { departure, to } => {
                 self.zab.handle(at, Zab::HandOver { departure, to })
             }
@@ -603,6 +604,7 @@ impl Core {
             // Writes can be checked once the new leader's tree contains everything committed.
             if let Role::Elected(waiting) = &mut self.role
                 && tree.last_zxid() >= self.zab.last_committed()
+                && !self.zab.is_draining()
             {
                 let waiting = std::mem::take(waiting);
                 self.begin_leading(now, tree, waiting);
@@ -660,6 +662,7 @@ impl Core {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
+            ClientEvent::Disowned { session } => self.clients.disown(session),
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {
                 self.learner_request(

@@ -187,7 +187,7 @@ impl Core {
     }
 
     fn has_room(&self) -> bool {
-        self.turns.window.weight() < self.slices.window && !self.zab.is_handing_over()
+        self.turns.window.weight() < self.slices.window && !self.zab.is_draining()
     }
 
     fn handle_heavy(&mut self, now: Now, tree: &Tree, input: Input, weight: usize) {

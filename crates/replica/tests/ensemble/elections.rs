@@ -135,16 +135,53 @@ fn a_client_that_has_written_elsewhere_writes_nothing_older() {
     assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
 }
 
+/// The close of the old connection is lost, and the client writes nothing on the new one.
+#[test]
+fn a_connection_that_its_session_has_left_is_stale_after_a_transfer() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let mut world = Ensemble::new([0; 3]);
+        world.keep_clients();
+        let (leader, followers) = (world.leader(), world.followers());
+        let old = world.client(followers[from], 30_000);
+        let new = world.connect(followers[to], 30_000, old.session);
+        assert_eq!(world.greeting(new), Some(old.session));
+        world.hand_over(leader);
+        world.pass(500);
+        assert_ne!(world.leader(), leader);
+        world.send(old, &create(1, "/a", 0));
+        assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
+        world.send(new, &create(1, "/a", 0));
+        assert_eq!(answers(&mut world, new), [(1, 0)]);
+    }
+}
+
+#[test]
+fn a_large_request_outlives_a_paused_leader() {
+    let mut world = Ensemble::new([0; 3]);
+    world.keep_clients();
+    let leader = world.leader();
+    let client = world.client(world.followers()[0], 30_000);
+    world.send(client, &create(1, "/a", 0));
+    world.stop(leader);
+    world.send(client, &set(2, "/a", &"x".repeat(100_000)));
+    world.pass(2000);
+    assert_eq!(
+        (answers(&mut world, client), world.is_closed(client)),
+        (vec![(1, 0), (2, 0)], false)
+    );
+}
+
 /// The simulator seldom meets these situations.
 #[test]
 #[cfg(debug_assertions)]
 fn each_mutant_of_elections_is_found() {
-    let tests: [(Mutant, fn()); 3] = [
+    let tests: [(Mutant, fn()); 4] = [
         (Mutant::SettledEarly, what_the_same_leader_has_proposed_is_answered_and_not_repeated),
         (Mutant::StrayedClientWrites, a_client_that_has_written_elsewhere_writes_nothing_older),
         (Mutant::XidsShared, a_connection_that_its_session_has_left_gets_no_answer),
+        (Mutant::MoveForgotten, a_connection_that_its_session_has_left_is_stale_after_a_transfer),
     ];
-    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2].map(|at| Mutant::OF_ELECTIONS[at].0));
+    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2, 3].map(|at| Mutant::OF_ELECTIONS[at].0));
     for (bug, test) in tests {
         mutant::select(Some(bug));
         let outcome = std::panic::catch_unwind(test);

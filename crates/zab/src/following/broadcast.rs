@@ -9,7 +9,7 @@ use crate::quorum::Sid;
 use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of, epoch_zxid};
 use bytes::Buf;
 use log::warn;
-use oxkeeper_proto::{Zxid, mutant};
+use oxkeeper_proto::{SessionId, Zxid, mutant};
 
 /// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove
 /// that the tree is.
@@ -43,6 +43,13 @@ impl Following {
             }
             PacketKind::PING => return self.pinged(now_ms, shared, &packet),
             PacketKind::BEAT => self.take_beat(now_ms, shared, packet),
+            PacketKind::PROBE => self.take_probe(shared, &packet),
+            PacketKind::MOVED => {
+                let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
+                let session =
+                    SessionId(i64::from_be_bytes(*id.ok_or("a MOVED without a session")?));
+                shared.outputs.push_back(Output::Client(ClientEvent::Disowned { session }));
+            }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
                 Some((session, is_valid)) => match &mut self.feeding {
                     Some(feeding) => feeding.revalidated(shared, session, is_valid),

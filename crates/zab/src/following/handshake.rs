@@ -109,6 +109,7 @@ impl Following {
             is_ours: true,
             past: Some(past),
             takes_leases: shared.takes_leases(),
+            takes_probes: true,
         };
         shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
     }

@@ -2,13 +2,14 @@
 
 use super::Leading;
 use crate::config::Config;
+use crate::input::LinkId;
 use crate::learner::{Learner, Stage};
 use crate::output::{ClientEvent, Output, PeerStep};
 use crate::packet::{Packet, PacketKind, RequestData};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::{Reason, Shared, epoch_of};
+use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of};
 use bytes::Bytes;
-use oxkeeper_proto::{Zxid, mutant};
+use oxkeeper_proto::{SessionId, Zxid, mutant};
 
 /// A configuration that is proposed and not committed.
 pub(super) struct Reconfiguration {
@@ -27,6 +28,11 @@ impl Leading {
     ) -> Result<(), Reason> {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
+        // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
+        // a follower. The request goes to the successor instead.
+        if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
+            return Err(HANDED_OVER);
+        }
         // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
         let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
         if ends_epoch && !mutant!(CounterRunsOver) {
@@ -198,6 +204,15 @@ impl Leading {
                 && (l.durable >= zxid || zxid <= self.initial)
         };
         self.learners.iter().filter(has_it).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
+    }
+
+    /// See [`crate::Peer::announce_move`].
+    pub fn announce_move(&self, shared: &mut Shared, session: SessionId, owner: Option<LinkId>) {
+        let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
+        for learner in others.filter(|l| l.takes_probes && l.stage == Stage::Serving) {
+            let data = Bytes::copy_from_slice(&session.0.to_be_bytes());
+            shared.send(learner.link, Packet::with_data(PacketKind::MOVED, Zxid(-1), data));
+        }
     }
 
     /// Passes a request on that a learner forwards for its client.

@@ -1,34 +1,54 @@
-//! A leader that ends its role as planned: it awaits the commits of what it has proposed, and names
-//! the follower that leads next. That one begins without an election. The followers hang up, not
-//! the leader: what is in transit when a link is closed may be lost, and the last commits are among
-//! it.
+//! Leadership transfer. The leader finds the followers that can take over, awaits the commits of
+//! what it has proposed, and names its successor, which leads without an election. The followers
+//! close the links, not the leader: the last commits could otherwise be lost in transit.
 //!
 //! An election only chooses who tries to lead. Whether it may lead depends on the promises and
 //! acknowledgements of a quorum, as always, so being named by the last leader is as good as any
 //! vote.
 
 use super::Leading;
-use crate::input::Departure;
+use super::survey::Survey;
+use crate::input::{Departure, Input};
 use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
+use crate::probe::Probe;
 use crate::quorum::Sid;
 use crate::shared::{HANDED_OVER, Reason, Shared};
 use log::{info, warn};
 use oxkeeper_proto::mutant;
 
-/// How long a leader waits for its last commits, milliseconds.
+/// How long a leader looks for a successor, and then waits for its last commits, milliseconds.
 const LIMIT_MS: u64 = 1000;
+/// The round trips of a survey with TLS and SASL, which add to its limit.
+const SURVEY_ROUND_TRIPS: u64 = 8;
 /// How long it waits for those to hang up that it has told, milliseconds.
 const GOODBYE_MS: u64 = 200;
 
-/// A hand-over that has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// No follower is known to be fit yet. Writes continue.
+    Surveying,
+    /// New writes wait, and the last proposals are being committed.
+    Draining,
+    /// The followers know who leads next.
+    Announced,
+}
+
+/// A transfer that has begun.
 pub(super) struct HandOver {
     departure: Departure,
     /// The follower that the operator has chosen.
     to: Option<Sid>,
+    step: Step,
+    /// The end of the step, milliseconds.
     deadline_ms: u64,
-    /// The followers know who leads next.
-    is_announced: bool,
+    survey: Survey,
+}
+
+impl HandOver {
+    pub fn owns(&self, input: &Input) -> bool {
+        self.survey.prober.owns(input)
+    }
 }
 
 impl Leading {
@@ -36,8 +56,20 @@ impl Leading {
         self.hand_over.is_some()
     }
 
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step != Step::Surveying)
+    }
+
+    pub(super) fn has_named_successor(&self) -> bool {
+        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step == Step::Announced)
+    }
+
     pub(super) fn hand_over_deadline_ms(&self) -> u64 {
-        self.hand_over.as_ref().map_or(u64::MAX, |hand_over| hand_over.deadline_ms)
+        self.hand_over.as_ref().map_or(u64::MAX, |it| match it.step {
+            Step::Surveying | Step::Draining => it.deadline_ms.min(it.survey.next_timer_ms()),
+            Step::Announced => it.deadline_ms,
+        })
     }
 
     pub(super) fn begin_hand_over(
@@ -46,72 +78,108 @@ impl Leading {
         shared: &mut Shared,
         departure: Departure,
         to: Option<Sid>,
-    ) -> Result<(), Reason> {
-        let is_announced = self.hand_over.as_ref().is_some_and(|hand_over| hand_over.is_announced);
-        if !self.is_established() || self.is_standalone || is_announced {
-            return Ok(());
+    ) {
+        let is_under_way = self.hand_over.as_ref().is_some_and(|it| {
+            it.departure == Departure::Stop || (it.departure, it.to) == (departure, to)
+        });
+        if !self.is_established()
+            || self.is_standalone
+            || self.has_named_successor()
+            || is_under_way
+        {
+            return;
         }
         if departure == Departure::Follow && !self.may_hand_over(shared, to) {
-            warn!("This server leads on: nobody who was asked for can take over");
-            return Ok(());
+            return warn!("Leadership transfer failed: no eligible follower");
         }
         info!("Handing over: {} proposals are not committed yet", shared.history.outstanding());
+        let round_trip_ms = shared.vitals.lock().round_trip_ms().min(LIMIT_MS / 2);
+        let deadline_ms = now_ms + LIMIT_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
+        let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
         self.hand_over =
-            Some(HandOver { departure, to, deadline_ms: now_ms + LIMIT_MS, is_announced: false });
-        self.finish_hand_over(now_ms, shared)
+            Some(Box::new(HandOver { departure, to, step: Step::Surveying, deadline_ms, survey }));
     }
 
-    /// Ends the role once everything is committed and somebody can take over.
+    /// Takes the answer of a follower to a probe.
+    pub(super) fn take_probe(&mut self, shared: &Shared, at: usize, packet: &Packet) {
+        if let (Some(hand_over), Some(answer)) = (&mut self.hand_over, Probe::of_packet(packet)) {
+            hand_over.survey.hear(shared, self.learners[at].sid, answer);
+        }
+    }
+
+    /// Takes the outcome of a probe of this leader.
+    pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
+        if let Some(HandOver { survey, .. }) = self.hand_over.as_deref_mut()
+            && let Some(reached) = survey.prober.take(shared, input)
+        {
+            survey.hear(shared, shared.me(), Probe::Port(reached));
+        }
+    }
+
+    pub fn end_probes(&mut self, shared: &mut Shared) {
+        self.hand_over.iter_mut().for_each(|hand_over| hand_over.survey.prober.close(shared));
+    }
+
+    /// Takes the next steps of a transfer, if one is under way.
     ///
     /// # Errors
     /// The role ends.
-    pub(super) fn finish_hand_over(
+    #[inline]
+    pub(super) fn continue_hand_over(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
     ) -> Result<(), Reason> {
-        let Some(HandOver { departure, to, deadline_ms, is_announced }) = self.hand_over else {
+        let Some(mut hand_over) = self.hand_over.take() else { return Ok(()) };
+        if self.advance(now_ms, shared, &mut hand_over) {
+            self.hand_over = Some(hand_over);
             return Ok(());
-        };
-        let is_late = now_ms >= deadline_ms;
-        if is_announced {
-            return if is_late || !self.learners.iter().any(was_told) {
-                Err(HANDED_OVER)
-            } else {
-                Ok(())
-            };
+        }
+        hand_over.survey.prober.close(shared);
+        if hand_over.step == Step::Announced || hand_over.departure == Departure::Stop {
+            // Without a successor the others hold an election, as when a ZooKeeper leader stops.
+            return Err(HANDED_OVER);
+        }
+        warn!(
+            "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
+             and not stopping; this server remains the leader"
+        );
+        for learner in self.learners.iter().filter(|l| understands(l) && l.takes_probes) {
+            shared.send(learner.link, Probe::Cancel.to_packet());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the transfer has to wait for more.
+    fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut HandOver) -> bool {
+        if it.step == Step::Announced {
+            return now_ms < it.deadline_ms && self.learners.iter().any(was_told);
+        }
+        let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
+        let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
+        it.survey.ask(now_ms, shared, &voters, &candidates);
+        let fit: Vec<_> =
+            self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l)).collect();
+        let is_stop = it.departure == Departure::Stop;
+        let is_hopeless =
+            now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
+        if it.step == Step::Surveying && (!fit.is_empty() || (is_stop && is_hopeless)) {
+            (it.step, it.deadline_ms) = (Step::Draining, now_ms + LIMIT_MS);
         }
         // `handed-over-complete`: wait until every proposal is committed, so that its client has
         // the answer before the links close.
-        if shared.history.outstanding() == 0 || mutant!(HandedOverEarly) {
-            if let Some(successor) = self.successor(shared, departure, to) {
-                info!(
-                    "Server {successor} is to lead next: everything through {} is committed",
-                    shared.history.last_committed()
-                );
-                self.announce(shared, successor);
-                self.hand_over = Some(HandOver {
-                    departure,
-                    to,
-                    deadline_ms: now_ms + GOODBYE_MS,
-                    is_announced: true,
-                });
-                return Ok(());
-            }
-            if departure == Departure::Stop && !self.may_have_successor(shared, departure) {
-                // The others hold an election, as after the departure of one of Java's leaders.
-                return Err(HANDED_OVER);
-            }
+        let is_drained = shared.history.outstanding() == 0 || mutant!(HandedOverEarly);
+        if it.step == Step::Draining && is_drained {
+            let last = shared.history.last_committed();
+            let successor = fit.iter().filter(|l| l.has_all_through(last)).map(|l| l.sid).max();
+            let Some(successor) = successor else {
+                return !fit.is_empty() && now_ms < it.deadline_ms;
+            };
+            info!("Server {successor} is to lead next: everything through {last} is committed");
+            self.announce(shared, successor);
+            (it.step, it.deadline_ms) = (Step::Announced, now_ms + GOODBYE_MS);
         }
-        match (is_late, departure) {
-            (false, _) => Ok(()),
-            (true, Departure::Stop) => Err(HANDED_OVER),
-            (true, Departure::Follow) => {
-                warn!("Nobody could take over in {LIMIT_MS} ms, so this server leads on");
-                self.hand_over = None;
-                Ok(())
-            }
-        }
+        now_ms < it.deadline_ms
     }
 
     /// Returns whether a follower could take over, or `to` if that is one, while this server goes
@@ -131,16 +199,16 @@ impl Leading {
         self.learners.iter().filter(can_lead)
     }
 
-    /// Returns the follower that can lead at once: it has everything that is committed, and a
-    /// quorum follows it because this leader names it.
-    fn successor(&self, shared: &Shared, departure: Departure, to: Option<Sid>) -> Option<Sid> {
-        let last = shared.history.last_committed();
-        let successor = self
-            .candidates(shared, to)
-            .filter(|l| l.has_all_through(last))
-            .map(|learner| learner.sid)
-            .max();
-        successor.filter(|_| self.may_have_successor(shared, departure))
+    /// Returns whether a candidate is not stopping, and a quorum would follow it and can reach it
+    /// (`successor-is-fit`).
+    fn is_fit(&self, shared: &Shared, hand_over: &HandOver, candidate: &Learner) -> bool {
+        let has_reached = |sid| hand_over.survey.has_reached(sid, candidate);
+        let follows = |l: &Learner| understands(l) && (!l.takes_probes || has_reached(l.sid));
+        follows(candidate)
+            && shared.is_quorum(|sid| match sid == shared.me() {
+                true => hand_over.departure == Departure::Follow && has_reached(sid),
+                false => self.learners.iter().any(|l| l.sid == sid && follows(l)),
+            })
     }
 
     /// Returns whether those that accept a named successor are a quorum.

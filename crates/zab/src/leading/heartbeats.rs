@@ -50,7 +50,7 @@ impl Leading {
     /// Returns whether the role is about to end as planned, so that followers are expected to hang
     /// up.
     pub(super) fn is_departing(&self) -> bool {
-        self.is_deposed || self.is_handing_over()
+        self.is_deposed || self.is_draining()
     }
 
     /// Decides whether leases are used, and tells the vitals who may have one.

@@ -5,7 +5,7 @@ use crate::learner::Stage;
 use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Packet, PacketKind, WANTS_TO_LEAD};
 use crate::peer::{Departure, SyncOrigin};
-use crate::shared::{Reason, Shared, epoch_zxid};
+use crate::shared::{Shared, epoch_zxid};
 use oxkeeper_proto::Zxid;
 use std::collections::VecDeque;
 
@@ -164,13 +164,7 @@ impl Leading {
     }
 
     /// Takes a learner's answer to a PING, or its wish that this leader hands over.
-    pub(super) fn pinged(
-        &mut self,
-        now_ms: u64,
-        shared: &mut Shared,
-        at: usize,
-        packet: &Packet,
-    ) -> Result<(), Reason> {
+    pub(super) fn pinged(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
         if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
             return self.begin_hand_over(
                 now_ms,
@@ -194,6 +188,5 @@ impl Leading {
             }));
         }
         self.end_round(shared);
-        Ok(())
     }
 }

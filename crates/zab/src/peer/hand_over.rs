@@ -1,6 +1,6 @@
 //! What a server sees of a hand-over, and what it measures of the time without a leader.
 
-use super::{Peer, State};
+use super::{ElectionCause, Peer, State};
 use crate::quorum::Sid;
 use log::info;
 
@@ -9,8 +9,19 @@ use log::info;
 pub(super) const PATIENCE_MS: u64 = 1000;
 
 impl Peer {
-    /// Whether this server leads and is about to hand over. Requests that need a transaction should
-    /// wait for the end of its role.
+    /// Whether this leader is about to name its successor, or has done so. Requests that need a
+    /// transaction should wait for the end of its role.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        matches!(&self.state, State::Leading(leading) if leading.is_draining())
+    }
+
+    /// Why this server has no leader; `None` while it serves.
+    pub fn election_cause(&self) -> Option<ElectionCause> {
+        self.leaderless.map(|(_, cause)| cause)
+    }
+
+    /// Whether this server leads, and a leadership transfer is under way.
     pub fn is_handing_over(&self) -> bool {
         matches!(&self.state, State::Leading(leading) if leading.is_handing_over())
     }

@@ -55,6 +55,11 @@ impl Peer {
             && !self.shared.vitals.lock().is_quorum_refused(now_ms)
     }
 
+    /// Whether this server refuses new clients, since it hears neither a leader nor a quorum.
+    pub fn is_isolated(&self) -> bool {
+        self.prospects.is_isolated
+    }
+
     fn isolation_limit_ms(&self) -> u64 {
         if mutant!(SilenceDisconnects) {
             return 0;

@@ -271,7 +271,14 @@ impl Running {
                     .to_owned(),
             ));
         }
-        if !wait_until(orders, limits, || status().is_serving() && !status().leads_ensemble())? {
+        let follows = || {
+            // A transfer fails while all followers are in reloads of their own.
+            if !dispatcher.core().peer().is_handing_over() {
+                hand_over::ask(dispatcher, Wish::Follow);
+            }
+            status().is_serving() && !status().leads_ensemble()
+        };
+        if !wait_until(orders, limits, follows)? {
             let limit_s = ENSEMBLE_LIMIT.as_secs();
             let reason =
                 format!("this member leads, and no follower has taken over in {limit_s} s");
@@ -344,10 +351,24 @@ struct Exec<'a> {
 impl Exec<'_> {
     /// Takes all steps behind the check. Afterwards the clients are served again.
     fn round(&self, dismissed: &mut usize, orders: &mut Orders) -> Result<Infallible, Refusal> {
-        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let server = self.server;
         let files = server.files_to_load()?;
         server.wait_for_leader(orders)?;
         let limit = server.weigh_pause(&files, orders)?;
+        hand_over::set_stopping(&server.dispatcher, true);
+        let refusal = self.pause(limit, dismissed, orders);
+        hand_over::set_stopping(&server.dispatcher, false);
+        refusal
+    }
+
+    /// Takes the steps that clients and other servers can notice.
+    fn pause(
+        &self,
+        limit: Duration,
+        dismissed: &mut usize,
+        orders: &mut Orders,
+    ) -> Result<Infallible, Refusal> {
+        let (server, services) = (self.server, &self.server.dispatcher.services);
         server.step_down(orders)?;
         let mut rest = Rest { server, http: Pause::begin(), dismissed };
         rest.settle(orders)?;

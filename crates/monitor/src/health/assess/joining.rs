@@ -14,6 +14,11 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
         let (what, remedy) = ("the server is being stopped", "start it again when it has ended");
         return vec![Draft::new(Kind::Stopping, Severity::Note, what, remedy)];
     }
+    if facts.service.is_serving && facts.ensemble.as_ref().is_some_and(|it| it.is_isolated) {
+        let what = "no quorum: the other servers do not answer, and new clients are refused";
+        let remedy = "check the network between the servers, and whether they are paused";
+        return vec![Draft::new(Kind::NoQuorum, Severity::Warning, what, remedy)];
+    }
     let Some(ensemble) = facts.ensemble.as_ref().filter(|_| !facts.service.is_serving) else {
         return Vec::new();
     };
