@@ -3,6 +3,7 @@
 
 mod beginnings;
 mod clients;
+mod disconnects;
 mod errands;
 mod forgetting;
 mod healing;
@@ -12,15 +13,18 @@ mod inflict;
 mod lives;
 mod physics;
 mod quiet_time;
+mod recovery;
 mod reloads;
 mod report;
 mod sessions;
 mod setup;
+mod short_faults;
 mod wires;
 
 pub use self::report::{ClusterReport, ReloadCounts};
 
 use self::clients::Socket;
+use self::disconnects::{Contact, Excuse};
 use self::errands::Errand;
 use self::forgetting::Forgetting;
 use self::physics::{InTransit, Physics};
@@ -108,6 +112,11 @@ struct Host {
     reload: Option<Reload>,
     /// The ports on which it accepts learners.
     listens: Vec<LearnerPort>,
+    /// Packets for these ports are dropped.
+    is_port_blocked: bool,
+    /// Its connection attempts to such ports.
+    hanging_dials: Vec<(LinkId, Sid, LearnerPort)>,
+    contact: Contact,
     /// The end and the beginning of a pause.
     paused_until_ms: u64,
     paused_since_ms: Option<u64>,
@@ -170,6 +179,9 @@ impl Host {
             member: None,
             reload: None,
             listens: Vec::new(),
+            is_port_blocked: false,
+            hanging_dials: Vec::new(),
+            contact: Contact::default(),
             paused_until_ms: 0,
             paused_since_ms: None,
             busy_until_ms: 0,
@@ -220,6 +232,8 @@ struct Link {
     stalled: [bool; 2],
     /// The sessions that the learner had heard from, for each PING in transit to the leader.
     signs: VecDeque<Signs>,
+    /// The leader has named its successor on it.
+    has_successor: bool,
 }
 
 /// The faults of a run, each with the step before which it occurred.
@@ -236,6 +250,8 @@ pub struct Cluster {
     faults: ClusterFaults,
     /// The number of faults so far, left out or not.
     fault_count: usize,
+    /// The step of the last fault.
+    fault_step: usize,
     /// Records the faults that were not left out.
     fault_log: Option<FaultLog>,
     is_healing: bool,
@@ -254,12 +270,16 @@ pub struct Cluster {
     are_beats_lost: bool,
     physics: Physics,
     told: Told,
-    /// How often each marked write was sent to a leader, by session and record.
-    forwarded: BTreeMap<(i64, Bytes), usize>,
+    /// The roles in which each marked write was sent to a leader, by session and record.
+    forwarded: BTreeMap<(i64, Bytes), Vec<u64>>,
+    /// The roles that have ended with a leadership transfer.
+    transferred: BTreeSet<u64>,
     /// Java has been a member.
     had_java: bool,
     /// The directions that are cut.
     cuts: BTreeMap<(usize, usize), bool>,
+    /// During a short outage: when the bytes arrive that are sent in these directions.
+    retransmit_at_ms: Option<u64>,
     links: BTreeMap<u64, Link>,
     next_link: u64,
     clients: Vec<Client>,
@@ -641,6 +661,7 @@ impl Cluster {
             (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
+        self.note_excuses(host, &events);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
         for event in events {
             if let Event::Appended(zxid, payload) = &event {

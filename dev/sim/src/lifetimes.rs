@@ -30,6 +30,8 @@ pub struct Lifetimes {
     is_leaving: bool,
     /// When it led on.
     leads_on_ms: u64,
+    /// The base of the leader's lease at its last tick, on its own clock.
+    lease_base_ms: u64,
 }
 
 /// The tolerance for the drift between clocks.
@@ -83,6 +85,13 @@ impl Lifetimes {
         if std::mem::replace(&mut self.is_leaving, is_leaving) && !is_leaving {
             self.leads_on_ms = awake_ms;
         }
+    }
+
+    /// Notes the base of this leader's lease. Returns whether it may have been without a quorum
+    /// since the last call.
+    pub fn note_lease(&mut self, now_ms: u64, base_ms: u64) -> bool {
+        let before_ms = std::mem::replace(&mut self.lease_base_ms, base_ms);
+        now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::LEAST_ANSWER_MS
     }
 
     /// Notes that a session may live longer.

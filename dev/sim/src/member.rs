@@ -301,8 +301,6 @@ impl Member {
 
     /// The sessions in the tree that are not about to end, with their timeouts.
     pub fn living(&self) -> impl Iterator<Item = (SessionId, i32)> {
-        let is_ending =
-            |session| self.core.sessions().get(session).is_some_and(|known| known.closing);
         let longest_ms = |session, logged_ms: i32| {
             self.core
                 .sessions()
@@ -311,8 +309,23 @@ impl Member {
         };
         self.tree
             .sessions()
-            .filter(move |(session, _)| !is_ending(*session))
+            .filter(move |(session, _)| !self.is_closing(*session))
             .map(move |(session, ms)| (session, longest_ms(session, ms)))
+    }
+
+    /// Returns whether a global or local session exists here.
+    pub fn has_session(&self, session: SessionId) -> bool {
+        self.tree.session_timeout_ms(session).is_some()
+            || self.core.local_sessions().is_some_and(|local| local.get(session).is_some())
+    }
+
+    /// Returns whether this leader has proposed to close a session.
+    pub fn is_closing(&self, session: SessionId) -> bool {
+        self.core.sessions().get(session).is_some_and(|known| known.closing)
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.core.is_read_only()
     }
 
     /// The peer.

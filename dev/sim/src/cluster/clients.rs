@@ -8,9 +8,12 @@ use oxkeeper_replica::request::ConnId;
 /// A server's socket. It takes a client's requests while the server is paused, and holds them after
 /// the client has gone.
 pub(super) struct Socket {
-    host: usize,
-    front: usize,
-    slot: u32,
+    pub host: usize,
+    pub front: usize,
+    pub slot: u32,
+    /// The client that has opened it.
+    pub client: usize,
+    pub excuse: Excuse,
     /// The unread frames, each with its session.
     unread: VecDeque<(SessionId, Vec<u8>)>,
     /// Whether the server reads it.
@@ -24,7 +27,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    fn is(&self, place: (usize, usize, u32)) -> bool {
+    pub fn is(&self, place: (usize, usize, u32)) -> bool {
         (self.host, self.front, self.slot) == place
     }
 }
@@ -253,6 +256,8 @@ impl Cluster {
                     host,
                     front,
                     slot,
+                    client: index,
+                    excuse: Excuse::default(),
                     unread,
                     is_read,
                     over_from_ms,
@@ -357,6 +362,10 @@ impl Cluster {
                 return;
             };
             socket.moved_ms = self.now.mono_ms;
+            if socket.over_from_ms.is_some() {
+                let client = socket.client;
+                self.note_stale_socket(client);
+            }
             self.hear(host, front, slot, session, &frame);
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             let flow = member.frame(now, front, slot, &frame);
@@ -372,6 +381,7 @@ impl Cluster {
                 }
                 Flow::Drop | Flow::Close => {
                     self.process_outputs(host);
+                    self.judge_disconnect(host, front, slot);
                     self.end_line(host, front, slot);
                 }
             }
@@ -484,7 +494,10 @@ impl Cluster {
                             socket.is_read = true;
                         }
                     }
-                    Seen::Close(slot) => self.end_line(host, front, slot),
+                    Seen::Close(slot) => {
+                        self.judge_disconnect(host, front, slot);
+                        self.end_line(host, front, slot)
+                    }
                 }
             }
         }

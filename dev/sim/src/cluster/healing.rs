@@ -72,6 +72,7 @@ impl Cluster {
             self.election.entry(path).or_default().send(self.now.mono_ms, self.physics, message);
         }
         (0..self.hosts.len()).for_each(|host| self.open_election_links(host));
+        (0..self.hosts.len()).for_each(|host| self.set_port_blocked(host, false));
         for host in &mut self.hosts {
             host.disk.set_capacity(None);
             (host.is_full, host.armed, host.paused_until_ms, host.slow_until_ms) =

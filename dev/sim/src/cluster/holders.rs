@@ -10,8 +10,7 @@ use oxkeeper_zab::lease;
 /// The intervals while only leases run out. Shorter than a twelfth of the shortest timeout, which
 /// is what the margin has to spare.
 const COARSE_INTERVAL_MS: u64 = 70;
-/// A member without a prospect has let its clients go by then, plus two round trips: 700 ms of
-/// silence, a second, and some ticks.
+/// A member whose links were reset has let its clients go by then, plus two round trips.
 const LET_GO_BOUND_MS: u64 = 2200;
 const BUSY_MS: u64 = 10_000;
 /// Clients with this timeout or more notice no election in one data centre.
@@ -107,13 +106,7 @@ impl Cluster {
         }
         let seed = self.scenario.seed;
         if is_reset {
-            let cut: Vec<u64> = self
-                .links
-                .iter()
-                .filter(|(_, l)| are_apart(l.leader.0, l.learner.0))
-                .map(|(id, _)| *id)
-                .collect();
-            cut.into_iter().for_each(|id| self.reset(id));
+            self.reset_links(|link| are_apart(link.leader.0, link.learner.0));
             let leads_on =
                 self.hosts[leader].member.as_ref().is_some_and(|member| member.is_serving);
             assert_eq!(
@@ -123,17 +116,16 @@ impl Cluster {
                 self.roles()
             );
         }
+        let had_links: Vec<bool> = (0..self.hosts.len())
+            .map(|host| self.links.values().any(|l| l.learner.0 == host && l.open[1]))
+            .collect();
         self.keep_busy(leader, if is_busy { BUSY_MS } else { 0 });
         self.work_for(LET_GO_BOUND_MS + 4 * self.physics.delay_ms, INTERVAL_MS)?;
-        // A learner that still reaches its leader first learns that this one has resigned.
-        let is_alone =
-            |host: usize| is_scattered || is_reset || host == leader || !minority.contains(&leader);
+        // After silence, clients stay for as long as they can still fail over.
+        let is_released = |host: usize| is_reset && !had_links[host];
         let (lost, stay): (Vec<Holder>, Vec<Holder>) =
             holders.into_iter().partition(|holder| minority.contains(&holder.host));
-        for holder in lost
-            .iter()
-            .filter(|holder| is_alone(holder.host) && !(is_busy && holder.host == leader))
-        {
+        for holder in lost.iter().filter(|holder| is_released(holder.host)) {
             assert!(
                 !self.is_seated(holder),
                 "seed {seed}: {holder:?} waits at a member without a quorum: {}",

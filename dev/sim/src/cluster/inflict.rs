@@ -32,6 +32,7 @@ impl Cluster {
             trace!("{host}: fault: {name}");
             self.report.faults[kind as usize] += 1;
             self.inflict(kind, host, &mut chance);
+            self.sample_recovery(&mut chance);
         }
     }
 
@@ -57,6 +58,10 @@ impl Cluster {
                     self.clients[client].die(now_ms);
                 }
             }
+            FaultKind::Cut if self.hosts[host].is_port_blocked => {
+                self.set_port_blocked(host, false)
+            }
+            FaultKind::Cut if chance.one_in(12) => self.set_port_blocked(host, true),
             FaultKind::Cut => self.change_cut(host, chance),
             FaultKind::Reset => {
                 let ids: Vec<u64> = self.links.keys().copied().collect();

@@ -32,6 +32,7 @@ impl Cluster {
         }
         (self.hosts[host].armed, self.hosts[host].paused_since_ms) = (None, None);
         self.hosts[host].listens.clear();
+        self.hosts[host].hanging_dials.clear();
         self.hosts[host].disk.crash();
         if let Some(seed) = power_cut {
             self.hosts[host].disk.power_cut(seed);

@@ -17,7 +17,7 @@ const LONGEST_PAUSE_MS: u64 = 500;
 /// How long one bad link is watched, if syncLimit permits.
 const BAD_LINK_MS: u64 = 3000;
 /// A silent leader has a successor by then: 700 ms of silence, and an election.
-const SILENCE_BOUND_MS: u64 = 1500;
+pub(super) const SILENCE_BOUND_MS: u64 = 1500;
 /// A hand-over is over by then.
 const HAND_OVER_BOUND_MS: u64 = 500;
 /// A hand-over may take so many steps of a run in which members seldom work.
@@ -41,13 +41,21 @@ enum Experiment {
     Partition,
     /// One write takes seconds.
     Burden,
+    /// The network is silent for a few seconds.
+    Outage,
+    /// Whoever leads is paused again and again, and the last leader dies.
+    RecurringPauses,
+    /// The leader's quorum port is blocked.
+    BlockedPort,
+    /// Leadership transfers follow each other, and one follower cannot take over.
+    Transfers,
 }
 
 /// A disk that was to fail later has done so now, which ends the quiet time.
 pub(super) struct Disturbed;
 
 impl Experiment {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 12] = [
         Self::Pause,
         Self::Standstill,
         Self::BadLink,
@@ -56,6 +64,10 @@ impl Experiment {
         Self::Partition,
         Self::Partition,
         Self::Burden,
+        Self::Outage,
+        Self::RecurringPauses,
+        Self::BlockedPort,
+        Self::Transfers,
     ];
 }
 
@@ -155,6 +167,10 @@ impl Cluster {
             Experiment::HandOver => self.observe_hand_over(leader, chance)?,
             Experiment::Partition => self.observe_partition(leader, chance)?,
             Experiment::Burden => self.observe_burden(chance)?,
+            Experiment::Outage => self.observe_outage(leader, chance)?,
+            Experiment::RecurringPauses => self.observe_recurring_pauses(leader, chance)?,
+            Experiment::BlockedPort => self.observe_blocked_port(leader, chance)?,
+            Experiment::Transfers => self.observe_transfers(leader, chance)?,
         }
         Ok(())
     }
@@ -279,7 +295,7 @@ impl Cluster {
         );
     }
 
-    fn pause(&mut self, host: usize, ms: u64) {
+    pub(super) fn pause(&mut self, host: usize, ms: u64) {
         self.hosts[host].paused_until_ms = self.now.mono_ms + ms;
         self.hosts[host].paused_since_ms = Some(self.now.mono_ms);
     }
@@ -354,7 +370,7 @@ impl Cluster {
     }
 
     /// Lets each client write, or connect.
-    fn write_quietly(&mut self) {
+    pub(super) fn write_quietly(&mut self) {
         for index in 0..self.scenario.clients {
             let now_ms = self.now.mono_ms;
             match self.clients[index].line {

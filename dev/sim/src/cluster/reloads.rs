@@ -240,19 +240,14 @@ impl Cluster {
     }
 
     /// Returns whether a client must not notice the reload of its member. A snapshot ends
-    /// connections (`only-forward`), and so do read-only mode and an election where no clients are
-    /// kept. In a mixed run, the next process or leader may lack the flags that a client has read.
+    /// connections (`only-forward`), and so does read-only mode. In a mixed run, the next process
+    /// or leader may lack the flags that a client has read.
     fn must_stay(&self, holder: &Holder) -> bool {
         let options = &self.options;
-        let leads = self.hosts[holder.host]
-            .member
-            .as_ref()
-            .is_some_and(|member| member.peer().role() == Role::Leading);
         holder.timeout_ms >= UNNOTICED_MS
             && !crate::client::keeper::is_mixed(self.scenario.seed)
             && !options.force_snapshot_sync
             && options.read_only_after_ms.is_none_or(|after_ms| after_ms >= QUIET_BOUND_MS)
-            && (options.keep_clients_ms > 0 || !leads)
     }
 
     fn reload_quietly(

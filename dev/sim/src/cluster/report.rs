@@ -62,7 +62,11 @@ pub struct ClusterReport {
     pub delayed: usize,
     /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a
     /// hand-over.
-    pub experiments: [usize; 7],
+    pub experiments: [usize; 11],
+    /// Recoveries from faults whose time was checked.
+    pub recoveries: usize,
+    /// Connections that servers have closed, each for a permitted reason.
+    pub disconnects: usize,
     /// Expiries at which it was checked that the client had been told.
     pub expiries: usize,
     pub reloads: ReloadCounts,
@@ -146,6 +150,8 @@ impl std::ops::AddAssign for ClusterReport {
         self.delayed += other.delayed;
         self.expiries += other.expiries;
         self.reloads += other.reloads;
+        self.recoveries += other.recoveries;
+        self.disconnects += other.disconnects;
         self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
@@ -184,6 +190,12 @@ impl ClusterReport {
             ("quiet: hand-overs", self.experiments[4] as u64),
             ("quiet: partitions", self.experiments[5] as u64),
             ("quiet: heavy writes", self.experiments[6] as u64),
+            ("quiet: short outages", self.experiments[7] as u64),
+            ("quiet: recurring pauses", self.experiments[8] as u64),
+            ("quiet: blocked ports", self.experiments[9] as u64),
+            ("quiet: repeated transfers", self.experiments[10] as u64),
+            ("timed recoveries", self.recoveries as u64),
+            ("permitted disconnects", self.disconnects as u64),
             ("quiet: reloads", self.reloads.rounds as u64),
             ("quiet: clients that noticed no reload", self.reloads.unnoticed as u64),
             ("reloads", self.reloads.done as u64),

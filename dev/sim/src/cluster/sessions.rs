@@ -69,7 +69,14 @@ impl Cluster {
         if member.peer().is_handing_over() {
             return;
         }
+        // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.
+        let base_ms = member.peer().lease_base_ms();
+        let lacked_quorum = lifetimes.note_lease(now.mono_ms, base_ms);
         for (session, timeout_ms) in member.living() {
+            if lacked_quorum {
+                let timeout_ms = self.longest_timeout_ms.max(timeout_ms as u64);
+                lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+            }
             if member.awaits_lease(now, session) || member.is_expiry_waiting(now) {
                 lifetimes.prolonged(session.0, awake_ms, 0);
             }

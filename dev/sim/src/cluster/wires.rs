@@ -1,7 +1,7 @@
 //! The network between members: election messages, links, and directions that are cut.
 
 use super::*;
-use oxkeeper_zab::packet::{RequestData, WANTS_TO_LEAD, decode_touched};
+use oxkeeper_zab::packet::{Heartbeat, RequestData, WANTS_TO_LEAD, decode_touched};
 use oxkeeper_zab::{Doubt, PacketKind, PeerStep, SyncJob};
 
 impl Link {
@@ -42,6 +42,24 @@ impl Cluster {
 
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cuts.get(&(from, to)).copied().unwrap_or(false)
+    }
+
+    /// Drops the packets for a member's quorum port, or lets them pass again.
+    pub(super) fn set_port_blocked(&mut self, host: usize, is_blocked: bool) {
+        self.hosts[host].is_port_blocked = is_blocked;
+        for link in self.links.values_mut().filter(|link| is_blocked && link.leader.0 == host) {
+            link.stalled = [true; 2];
+        }
+        for from in 0..self.hosts.len() {
+            for (link, leader, port) in std::mem::take(&mut self.hosts[from].hanging_dials) {
+                self.dial(from, link, leader, port);
+            }
+        }
+    }
+
+    pub(super) fn reset_links(&mut self, is_reset: impl Fn(&Link) -> bool) {
+        let ids = self.links.iter().filter(|(_, link)| is_reset(link)).map(|(id, _)| *id);
+        ids.collect::<Vec<_>>().into_iter().for_each(|id| self.reset(id));
     }
 
     /// Resets a link: the last bytes in each direction are lost, and both sides notice.
@@ -210,14 +228,16 @@ impl Cluster {
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
             PeerStep::Synchronise { link, job } => self.catch_up(host, link, &job),
             PeerStep::Close { link } => {
+                self.hosts[host].hanging_dials.retain(|(dial, ..)| *dial != link);
                 let Some(id) = self.find(host, link) else { return };
                 let link = self.links.get_mut(&id).expect("found just now");
                 let side = usize::from(link.learner.0 == host);
                 link.open[side] = false;
                 let (other, number) = if side == 0 { link.learner } else { link.leader };
                 let other_open = link.open[1 - side];
+                let is_blocked = self.hosts[link.leader.0].is_port_blocked;
                 // What was sent before may be lost or arrive.
-                if !other_open || !self.is_cut(host, other) {
+                if !other_open || !(is_blocked || self.is_cut(host, other)) {
                     self.links.remove(&id);
                     if other_open {
                         self.give(other, vec![Input::LinkDown { link: number }]);
@@ -229,6 +249,9 @@ impl Cluster {
 
     fn dial(&mut self, host: usize, link: LinkId, leader: Sid, port: LearnerPort) {
         let to = leader.0 as usize - 1;
+        if self.hosts[to].is_port_blocked {
+            return self.hosts[host].hanging_dials.push((link, leader, port));
+        }
         let is_known = self.hosts[host].member.as_ref().is_some_and(|member| member.knows(leader));
         let reachable = is_known
             && self.hosts[to].listens.contains(&port)
@@ -252,6 +275,7 @@ impl Cluster {
                 open: [true, true],
                 stalled: [false, false],
                 signs: VecDeque::new(),
+                has_successor: false,
             },
         );
         self.give(to, vec![Input::LinkUp { link: number }]);
@@ -312,6 +336,16 @@ impl Cluster {
         if packet.kind == PacketKind::REQUEST {
             self.count_forwarded(host, packet);
         }
+        if let Some(link) = self.links.values_mut().find(|it| it.leader == (host, link)) {
+            let terms = Heartbeat::decode(packet.data.as_deref());
+            link.has_successor |=
+                packet.kind == PacketKind::PING && terms.is_some_and(|it| it.successor.is_some());
+            assert!(
+                !link.has_successor || packet.kind != PacketKind::PROPOSAL,
+                "seed {}: member {host} proposes after it has named its successor",
+                self.scenario.seed
+            );
+        }
         let mut bytes = Vec::new();
         packet.encode(&mut bytes);
         let is_on_its_way = self.push(host, link, bytes);
@@ -328,8 +362,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that a write goes to two leaders at most (`handed-on-once`). Only marked ones can be
-    /// told apart.
+    /// Checks that a write outlives one failed leader at most (`handed-on-once`). Only marked ones
+    /// can be told apart.
     fn count_forwarded(&mut self, host: usize, packet: &Packet) {
         let is_relayed = self.hosts[host]
             .member
@@ -341,10 +375,11 @@ impl Cluster {
             return;
         };
         if body.windows(5).any(|bytes| bytes == [crate::client::MARK, 0, 0, 0, 0]) {
-            let count = self.forwarded.entry((session.0, body)).or_default();
-            *count += 1;
+            let lives = self.forwarded.entry((session.0, body)).or_default();
+            lives.retain(|life| !self.transferred.contains(life));
+            lives.push(self.hosts[host].life);
             assert!(
-                *count <= 2,
+                lives.len() <= 2,
                 "seed {}: member {host} hands a write of {session} on for the second time",
                 self.scenario.seed
             );
@@ -378,12 +413,14 @@ impl Cluster {
         let link = &self.links[&id];
         let to_leader = link.learner == (host, number);
         let other = if to_leader { link.leader.0 } else { link.learner.0 };
-        if self.is_cut(host, other) {
+        let is_cut = self.is_cut(host, other);
+        let Some(sent_ms) = (if is_cut { self.retransmit_at_ms } else { Some(self.now.mono_ms) })
+        else {
             // A stream cannot lose its middle, so nothing arrives any more, and nobody knows.
             self.links.get_mut(&id).expect("found just now").stalled[usize::from(!to_leader)] =
                 true;
             return false;
-        }
+        };
         let link = self.links.get_mut(&id).expect("found just now");
         let (queue, stalled) = if to_leader {
             (&mut link.to_leader, link.stalled[0])
@@ -391,7 +428,7 @@ impl Cluster {
             (&mut link.to_learner, link.stalled[1])
         };
         if !stalled {
-            queue.send_bytes(self.now.mono_ms, self.physics, bytes);
+            queue.send_bytes(sent_ms, self.physics, bytes);
         }
         !stalled
     }

@@ -1,0 +1,126 @@
+//! Demands a permitted reason whenever a server closes the connection of a client with a session.
+//!
+//! A front closes a connection some time after the cause. So the world watches each server, and
+//! marks its sockets as soon as there is a reason. The limits here are those of the manual.
+
+use super::*;
+use oxkeeper_zab::ElectionCause;
+
+/// A server whose links were reset waits this long for a leader.
+const AFTER_RESET_MS: u64 = 1000;
+/// Fronts meet the deadlines of a lease early by up to this time.
+const EARLY_MS: u64 = 20;
+/// A role that ends with a lease of this age has ended in silence, and not by a reset.
+const SILENT_MS: u64 = 2000;
+
+/// A server's contact with its ensemble. Times are on its own clock.
+#[derive(Default)]
+pub(super) struct Contact {
+    was_serving: bool,
+    /// The base of its lease at the last look, or the last one that was not revoked.
+    base_ms: u64,
+    /// When it may release all clients, unless it finds a leader before.
+    release_ms: Option<u64>,
+}
+
+/// What has happened to one connection.
+#[derive(Default)]
+pub(super) struct Excuse {
+    /// Why the server may close it.
+    pub reason: Option<&'static str>,
+    /// The number of leaders that have failed since its client last had no open request.
+    failed_leaders: usize,
+}
+
+impl Cluster {
+    /// Marks the sockets that a server may close from now on.
+    pub(super) fn note_excuses(&mut self, host: usize, events: &[Event]) {
+        let (now_ms, sync_limit_ms) = (self.local_now(host).mono_ms, self.sync_limit_ms());
+        let Host { member: Some(member), contact, life, .. } = &mut self.hosts[host] else {
+            return;
+        };
+        let (peer, options) = (member.peer(), &self.options);
+        let age_ms = now_ms.saturating_sub(contact.base_ms) + EARLY_MS;
+        contact.base_ms =
+            Some(peer.lease_base_ms()).filter(|ms| *ms > 0).unwrap_or(contact.base_ms);
+        let was_serving = std::mem::replace(&mut contact.was_serving, member.is_serving);
+        let has_ended = was_serving && !member.is_serving;
+        let has_failed = has_ended && peer.election_cause() != Some(ElectionCause::HandOver);
+        if has_ended {
+            let wait_ms = if peer.was_leased() { AFTER_RESET_MS } else { 0 };
+            let is_silent = now_ms.saturating_sub(contact.base_ms) >= SILENT_MS;
+            contact.release_ms = (!is_silent).then_some(now_ms + wait_ms);
+            self.transferred.extend((!has_failed).then_some(*life));
+        } else if was_serving {
+            contact.release_ms = None;
+        }
+        let replaces_tree = |event: &Event| match event {
+            Event::Installing(_) | Event::Abandoned | Event::CutRefused => true,
+            Event::Truncated(to) => *to < member.tree().last_zxid(),
+            _ => false,
+        };
+        let is_rejoining = !was_serving && peer.is_serving();
+        let of_server = [
+            (age_ms >= sync_limit_ms, "no leader for syncLimit"),
+            (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
+            (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
+            (events.iter().any(replaces_tree), "the tree is replaced"),
+            (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
+            (is_rejoining && crate::client::keeper::is_mixed(self.scenario.seed), "other features"),
+            (member.is_read_only(), "read-only mode"),
+        ];
+        for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
+            let client = &self.clients[socket.client];
+            // A client that still waits for its session has a new start when it gets one.
+            if member.is_waiting(socket.front, socket.slot) {
+                continue;
+            }
+            let Excuse { reason, failed_leaders } = &mut socket.excuse;
+            *failed_leaders =
+                if client.is_waiting() { *failed_leaders + usize::from(has_failed) } else { 0 };
+            let logged_ms = member.tree().session_timeout_ms(client.session);
+            let timeout_ms = client.timeout_ms().min(logged_ms.map_or(u64::MAX, |ms| ms as u64));
+            let may_upgrade =
+                options.local_sessions == LocalSessions::Upgraded && logged_ms.is_none();
+            let of_connection = [
+                (age_ms >= timeout_ms / 2, "no leader for half of the session timeout"),
+                (*failed_leaders >= 2, "two leaders have failed with its request"),
+                (has_ended && may_upgrade, "the upgrade of its session is undecided"),
+                (member.is_closing(client.session), "its session is being closed"),
+            ];
+            let found = of_server.iter().chain(&of_connection).find(|(applies, _)| *applies);
+            *reason = reason.or(found.map(|(_, reason)| *reason));
+        }
+    }
+
+    /// Marks the connection of a client when a server reads from one that it has given up. That
+    /// may take the session away from the new one.
+    pub(super) fn note_stale_socket(&mut self, client: usize) {
+        for socket in self.sockets.iter_mut().filter(|socket| socket.client == client) {
+            socket.excuse.reason.get_or_insert("its session has moved");
+        }
+    }
+
+    /// Checks that a server may close this connection.
+    pub(super) fn judge_disconnect(&mut self, host: usize, front: usize, slot: u32) {
+        self.note_excuses(host, &[]);
+        let socket = self.sockets.iter().find(|socket| socket.is((host, front, slot)));
+        let (Some(socket), Some(member)) = (socket, &self.hosts[host].member) else { return };
+        let client = &self.clients[socket.client];
+        if self.at[socket.client] != host || client.line != (Line::Up { front, slot }) {
+            return;
+        }
+        let has_ended = !member.has_session(client.session);
+        let Some(reason) = socket.excuse.reason.or(has_ended.then_some("its session has ended"))
+        else {
+            panic!(
+                "seed {}: member {host} disconnects client {} without a reason: {}",
+                self.scenario.seed,
+                socket.client,
+                self.roles()
+            );
+        };
+        trace!("{host}: disconnects client {}: {reason}", socket.client);
+        self.report.disconnects += 1;
+    }
+}

@@ -1,0 +1,129 @@
+//! Bounds the time from a fault until a connected quorum commits again.
+//!
+//! In most of a run the servers get their turns by chance, so times mean nothing. After some
+//! faults, of any kind, the run therefore changes to fair scheduling. Nothing is repaired: the
+//! fault and all earlier ones stay as they are.
+
+use super::quiet_time::Disturbed;
+use super::*;
+
+/// The mean number of steps between two measurements.
+const STEPS_BETWEEN: u64 = 2500;
+const INTERVAL_MS: u64 = 40;
+/// The time for elections, including one whose winner cannot be reached.
+const ELECTIONS_MS: u64 = 5000;
+
+impl Cluster {
+    /// Now and then measures the recovery from the fault that has just occurred.
+    pub(super) fn sample_recovery(&mut self, chance: &mut Random) {
+        let steps = self.report.steps - std::mem::replace(&mut self.fault_step, self.report.steps);
+        if chance.below(STEPS_BETWEEN) >= steps as u64 || !self.has_connected_quorum() {
+            return;
+        }
+        // As in ZooKeeper, a link that stalls in its handshake is noticed only after initLimit.
+        let is_joining = |link: &Link| {
+            let member = self.hosts[link.learner.0].member.as_ref();
+            member.is_none_or(|member| !member.is_serving)
+        };
+        let MemberOptions { init_limit, sync_limit, tick_ms, .. } = self.options;
+        let limit = if self.links.values().any(is_joining) { init_limit } else { sync_limit };
+        let bound_ms = u64::from(limit + 2) * tick_ms + ELECTIONS_MS;
+        trace!("recovery within {bound_ms} ms from {}", self.now.mono_ms);
+        let outcome = self.await_commits(bound_ms, INTERVAL_MS, "a fault");
+        self.report.recoveries += usize::from(outcome.is_ok());
+    }
+
+    /// Runs under load until a leader with working links to a quorum has committed all that it had
+    /// proposed by then. Returns that leader.
+    pub(super) fn await_commits(
+        &mut self,
+        bound_ms: u64,
+        interval_ms: u64,
+        cause: &str,
+    ) -> Result<usize, Disturbed> {
+        let (limit_ms, mut awaited) = (self.now.mono_ms + bound_ms, None);
+        while self.has_connected_quorum() {
+            self.write_quietly();
+            let leader = (0..self.hosts.len()).find(|host| self.leads_quorum(*host));
+            match leader.and_then(|host| Some((host, self.hosts[host].member.as_ref()?.peer()))) {
+                Some((host, peer))
+                    if peer.last_committed() >= *awaited.get_or_insert(peer.last_logged()) =>
+                {
+                    return Ok(host);
+                }
+                Some(_) => {}
+                None => awaited = None,
+            }
+            assert!(
+                self.now.mono_ms < limit_ms,
+                "seed {}: a connected quorum commits nothing {bound_ms} ms after {cause}: {}; cut \
+                 {:?}",
+                self.scenario.seed,
+                self.roles(),
+                self.cuts
+                    .iter()
+                    .filter_map(|(path, is_cut)| is_cut.then_some(path))
+                    .collect::<Vec<_>>(),
+            );
+            self.work_for(interval_ms, interval_ms)?;
+        }
+        Err(Disturbed)
+    }
+
+    fn leads_quorum(&self, leader: usize) -> bool {
+        let serves = |host: usize| {
+            let Host { member, paused_until_ms, .. } = &self.hosts[host];
+            *paused_until_ms <= self.now.mono_ms && member.as_ref().is_some_and(|it| it.is_serving)
+        };
+        let is_linked = |host: usize| {
+            let works = |link: &Link| link.open == [true; 2] && link.stalled == [false; 2];
+            self.are_connected(leader, host)
+                && self
+                    .links
+                    .values()
+                    .any(|l| (l.leader.0, l.learner.0) == (leader, host) && works(l))
+        };
+        let peer = self.hosts[leader].member.as_ref().map(Member::peer);
+        serves(leader)
+            && peer.is_some_and(|peer| peer.role() == Role::Leading && !peer.is_handing_over())
+            && decide(self.oracle.config(), |sid| {
+                let host = sid.0 as usize - 1;
+                host == leader || (serves(host) && is_linked(host))
+            })
+    }
+
+    fn are_connected(&self, a: usize, b: usize) -> bool {
+        !self.is_cut(a, b) && !self.is_cut(b, a)
+    }
+
+    /// Returns whether a quorum of healthy voters all reach each other. Where files were lost or a
+    /// reconfiguration is under way, safety may demand that they wait.
+    fn has_connected_quorum(&self) -> bool {
+        let config = self.oracle.config();
+        let may_block = |host: &Host| {
+            let is_unsettled = |member: &Member| {
+                let peer = member.peer();
+                peer.standing() != Standing::Whole
+                    || [peer.config(), peer.last_seen_config()].map(|it| it.version)
+                        != [config.version; 2]
+            };
+            let has_bad_files = host.is_rotten || host.is_lost || host.is_bare || host.is_odd;
+            has_bad_files
+                || host.is_stranger
+                || host.is_full
+                || host.reload.is_some()
+                || host.member.as_ref().is_some_and(is_unsettled)
+        };
+        let is_healthy = |host: &Host| {
+            host.member.is_some()
+                && host.paused_until_ms <= self.now.mono_ms.max(host.busy_until_ms)
+                && !host.is_port_blocked
+        };
+        let is_quorum = |set: u32| {
+            let hosts = || (0..self.hosts.len()).filter(move |host| set & 1 << host != 0);
+            hosts().all(|a| is_healthy(&self.hosts[a]) && hosts().all(|b| self.are_connected(a, b)))
+                && decide(config, |sid| set & 1 << (sid.0 - 1) != 0)
+        };
+        !self.hosts.iter().any(may_block) && (1..1 << self.hosts.len()).any(is_quorum)
+    }
+}
