@@ -2,7 +2,7 @@
 name: oxkeeper
 
 x-member: &member
-  image: oxkeeper:0.2.0
+  image: oxkeeper:0.3.0
   restart: unless-stopped
   # The same for all: each finds its number by its host name.
   environment:

@@ -143,7 +143,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.2.0"
+          image: "oxkeeper:0.3.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: ZOO_SERVERS
