@@ -1,6 +1,6 @@
 //! A network whose links can be cut. Each member runs in a network namespace behind one router,
 //! which drops packets from one member to another, each direction separately. Clients use a link
-//! that is never cut. Needs root.
+//! that only [`Network::unplug`] cuts. Needs root.
 //!
 //! The router cuts a link by a policy rule of its routing table. `iptables` drops packets at random
 //! and rejects them with resets. `delay.py` makes links long. Neither needs netem, which not every
@@ -194,10 +194,31 @@ impl Network {
         }
     }
 
+    /// Drops all packets from and to this member, including those of clients.
+    pub fn unplug(&mut self, index: usize) {
+        self.filter(&format!("-A FORWARD -s {} -j DROP", self.host(index)));
+        self.filter(&format!("-A FORWARD -d {} -j DROP", self.host(index)));
+    }
+
+    /// Drops all packets from and to one port of this member.
+    pub fn block_port(&mut self, index: usize, port: u16) {
+        self.filter(&format!("-A FORWARD -s {} -p tcp --sport {port} -j DROP", self.host(index)));
+        self.filter(&format!("-A FORWARD -d {} -p tcp --dport {port} -j DROP", self.host(index)));
+    }
+
     /// Drops the packets of the connections that are now open to a port of this member, as a
     /// firewall does that has forgotten them. Other connections and later ones work. Returns the
     /// number of stalled connections.
     pub fn stall_connections(&mut self, index: usize, port: u16) -> usize {
+        self.stall(&format!("10.{}.0.0/16", self.net), index, port)
+    }
+
+    /// As [`Network::stall_connections`], for those that the member `from` has opened.
+    pub fn stall_connections_from(&mut self, from: usize, index: usize, port: u16) -> usize {
+        self.stall(&self.host(from).to_string(), index, port)
+    }
+
+    fn stall(&mut self, peers: &str, index: usize, port: u16) -> usize {
         let open = run(&[
             "ss",
             "-N",
@@ -208,6 +229,8 @@ impl Network {
             "sport",
             "=",
             &format!(":{port}"),
+            "dst",
+            peers,
         ]);
         for line in open.lines() {
             let (_, peer_port) =
