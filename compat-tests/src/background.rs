@@ -108,6 +108,17 @@ impl BackgroundClient {
         BackgroundClient::run("curator", command)
     }
 
+    /// The clients of the fault matrix, on the servers from index `first_running` on.
+    pub(crate) fn curator_faults(
+        first_running: usize,
+        addresses: &[SocketAddr],
+    ) -> BackgroundClient {
+        let mut command = java("curator", "curator/src/Faults.java");
+        command.arg("Faults").arg((first_running + 1).to_string());
+        command.args(addresses.iter().map(ToString::to_string));
+        BackgroundClient::run("curator", command)
+    }
+
     /// The official client, of the version whose jars are in this directory: `java-3.8` or
     /// `java-3.9`.
     ///
@@ -175,6 +186,11 @@ impl BackgroundClient {
         })
     }
 
+    pub(crate) fn send(&mut self, line: &str) {
+        writeln!(self.input.as_mut().expect("input of a client"), "{line}")
+            .expect("a client that runs");
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -209,8 +225,7 @@ impl BackgroundClient {
     /// # Panics
     /// If it does not end in time.
     pub fn end(mut self) -> Report {
-        writeln!(self.input.as_mut().expect("input of a client"), "end")
-            .expect("a client that runs");
+        self.send("end");
         self.wait_until("done", |lines| lines.iter().any(|line| line == "done"));
         self.child.kill().expect("a process of ours");
         self.child.wait().expect("waitable");

@@ -18,6 +18,7 @@ pub mod connection;
 pub mod conversation;
 pub mod directory;
 pub mod ensemble;
+pub mod faults;
 pub mod four_letter;
 pub mod http;
 pub mod kdc;

@@ -1,0 +1,262 @@
+// The clients of the fault matrix (docs/internals/fault-matrix.md). They report events; src/faults/measures.rs evaluates them.
+//
+// Usage: java Faults first_running_server host:port... Servers are numbered from 1. Prints "ready", and then "<ms> <event>",
+// where a client is named by its first server and its session timeout in seconds. Input: "start" kills the dead holders and
+// starts the clock, "idle" stops the writes of clients with timeouts below 120 s, "finish" waits for the recovery and prints
+// "done", and any other line is copied to the output.
+
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.leader.LeaderLatch;
+import org.apache.curator.framework.recipes.leader.LeaderLatchListener;
+import org.apache.curator.retry.RetryForever;
+import org.apache.curator.utils.ZKPaths;
+import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.ZooDefs;
+import org.apache.zookeeper.ZooKeeper;
+import org.apache.zookeeper.client.ConnectStringParser;
+import org.apache.zookeeper.client.HostProvider;
+
+public class Faults {
+    static final int[] LIVE_TIMEOUTS_S = {4, 10, 30, 120};
+    static final int[] DEAD_TIMEOUTS_S = {4, 12};
+    static final int CONTENDER_TIMEOUT_S = 120;
+    static final int WRITE_INTERVAL_MS = 500;
+    static final int MIN_OUTAGE_MS = 150;
+    static final int MAX_RECOVERY_MS = 40_000;
+
+    /** When each writing client last had a write acknowledged, and under "all" any of them. */
+    static final Map<String, Long> lastWrites = new ConcurrentHashMap<>();
+    static final Set<String> unreleased = ConcurrentHashMap.newKeySet();
+    static volatile long startMs;
+    static volatile boolean isStarted;
+    static long epoch;
+
+    /** ZooKeeper's StaticHostProvider without the shuffle, so that every run fails over in the same order. */
+    static class Ring implements HostProvider {
+        final List<InetSocketAddress> servers;
+        int next;
+        int attempts;
+
+        Ring(String hosts) {
+            servers = new ConnectStringParser(hosts).getServerAddresses();
+        }
+
+        @Override
+        public int size() {
+            return servers.size();
+        }
+
+        @Override
+        public InetSocketAddress next(long spinDelayMs) {
+            if (isStarted && ++attempts % size() == 0) {
+                sleep(spinDelayMs);
+            }
+            InetSocketAddress server = servers.get(isStarted ? ++next % size() : 0);
+            return new InetSocketAddress(server.getHostString(), server.getPort());
+        }
+
+        @Override
+        public void onConnected() {
+            attempts = 0;
+        }
+
+        @Override
+        public boolean updateServerList(Collection<InetSocketAddress> addresses, InetSocketAddress current) {
+            return false;
+        }
+    }
+
+    /** Dies as a killed process does: its socket is closed, and its session is not. */
+    static class DeadHolder extends ZooKeeper {
+        DeadHolder(String host, int timeoutS) throws IOException {
+            super(host, timeoutS * 1000, event -> { });
+        }
+
+        void die() throws Exception {
+            // The session timeout then counts from now, not from the last ping.
+            exists("/", false);
+            new Thread(cnxn::disconnect).start();
+        }
+    }
+
+    static long now() {
+        return isStarted ? System.nanoTime() / 1_000_000 - startMs : 0;
+    }
+
+    static void sleep(long ms) {
+        try {
+            Thread.sleep(ms);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    static synchronized void say(String event) {
+        System.out.println(now() + " " + event);
+    }
+
+    static CuratorFramework connect(List<String> hosts, int timeoutS) throws InterruptedException {
+        Ring ring = new Ring(String.join(",", hosts));
+        CuratorFramework client = CuratorFrameworkFactory.builder()
+            .connectString(String.join(",", hosts))
+            .zookeeperFactory((all, timeoutMs, watcher, readOnly) -> new ZooKeeper(all, timeoutMs, watcher, readOnly, ring))
+            .ensembleTracker(false)
+            .defaultData(new byte[0])
+            .sessionTimeoutMs(timeoutS * 1000)
+            .connectionTimeoutMs(timeoutS * 1000)
+            .retryPolicy(new RetryForever(100))
+            .build();
+        client.start();
+        client.blockUntilConnected();
+        return client;
+    }
+
+    static void join(CuratorFramework client, String path, Runnable acquired, Runnable told) throws Exception {
+        LeaderLatch latch = new LeaderLatch(client, path);
+        latch.addListener(new LeaderLatchListener() {
+            @Override
+            public void isLeader() {
+                acquired.run();
+            }
+
+            @Override
+            public void notLeader() {
+                told.run();
+            }
+        });
+        latch.start();
+        while (latch.getOurPath() == null) {
+            sleep(1);
+        }
+    }
+
+    static synchronized void endOutage(String name) {
+        Long lastMs = lastWrites.replace(name, now());
+        long outageMs = lastMs == null ? 0 : now() - lastMs;
+        if (outageMs > MIN_OUTAGE_MS + (name.equals("all") ? 0 : WRITE_INTERVAL_MS)) {
+            say("outage " + name + " " + outageMs);
+        }
+    }
+
+    static synchronized void acknowledge(String name, long zxid) {
+        endOutage(name);
+        endOutage("all");
+        if (zxid >> 32 > epoch) {
+            say((epoch == 0 ? "epoch" : "election") + " all " + (zxid >> 32));
+            epoch = zxid >> 32;
+        }
+    }
+
+    static void write(String name, CuratorFramework client, int phaseMs) {
+        while (lastWrites.containsKey(name)) {
+            sleep(WRITE_INTERVAL_MS - Math.floorMod(System.nanoTime() / 1_000_000 + phaseMs, WRITE_INTERVAL_MS));
+            try {
+                acknowledge(name, client.getZookeeperClient().getZooKeeper().setData("/", new byte[8], -1).getMzxid());
+            } catch (Exception e) {
+                // A failed write prolongs the outage.
+            }
+        }
+    }
+
+    static void startLive(String name, CuratorFramework client, Map<Integer, CuratorFramework> contenders) throws Exception {
+        client.getConnectionStateListenable().addListener((ignored, state) -> say(state + " " + name));
+        for (var contender : contenders.entrySet()) {
+            String path = "/live/" + name + "/" + contender.getKey();
+            String lock = name + " " + contender.getKey();
+            for (CuratorFramework candidate : List.of(client, contender.getValue())) {
+                join(candidate, path, () -> say("acquired " + lock), () -> say("told " + lock));
+            }
+        }
+        lastWrites.put(name, 0L);
+        // Spreads the writes of twelve clients over the interval.
+        int phaseMs = lastWrites.size() * WRITE_INTERVAL_MS * 5 / 12;
+        new Thread(() -> write(name, client, phaseMs)).start();
+    }
+
+    static void startDead(String name, DeadHolder holder, Map<Integer, CuratorFramework> contenders) throws Exception {
+        unreleased.add(name);
+        for (var contender : contenders.entrySet()) {
+            String path = "/dead/" + name + "/" + contender.getKey();
+            ZKPaths.mkdirs(holder, path);
+            holder.create(path + "/latch-", new byte[0], ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL);
+            join(contender.getValue(), path, () -> {
+                if (unreleased.remove(name)) {
+                    say("released " + name);
+                }
+            }, () -> { });
+        }
+    }
+
+    static void finish() {
+        long since = now();
+        while (now() < since + MAX_RECOVERY_MS && !(unreleased.isEmpty() && Collections.min(lastWrites.values()) > now() - 1000)) {
+            sleep(100);
+        }
+        lastWrites.keySet().forEach(Faults::endOutage);
+        unreleased.forEach(name -> say("unreleased " + name));
+        System.out.println("done");
+    }
+
+    static void run(int firstRunning, List<String> hosts) throws Exception {
+        lastWrites.put("all", 0L);
+        Map<Integer, CuratorFramework> contenders = new TreeMap<>();
+        for (int server = firstRunning; server <= hosts.size(); server++) {
+            contenders.put(server, connect(List.of(hosts.get(server - 1)), CONTENDER_TIMEOUT_S));
+        }
+        List<DeadHolder> holders = new ArrayList<>();
+        for (int server : contenders.keySet()) {
+            List<String> order = new ArrayList<>(hosts);
+            Collections.rotate(order, 1 - server);
+            for (int timeoutS : LIVE_TIMEOUTS_S) {
+                startLive(server + "/" + timeoutS, connect(order, timeoutS), contenders);
+            }
+            for (int timeoutS : DEAD_TIMEOUTS_S) {
+                DeadHolder holder = new DeadHolder(order.get(0), timeoutS);
+                startDead(server + "/" + timeoutS, holder, contenders);
+                holders.add(holder);
+            }
+        }
+        System.out.println("ready");
+        for (Scanner input = new Scanner(System.in); input.hasNextLine();) {
+            String line = input.nextLine();
+            if (line.equals("start")) {
+                for (DeadHolder holder : holders) {
+                    holder.die();
+                }
+                startMs = System.nanoTime() / 1_000_000;
+                isStarted = true;
+                say("started " + Instant.now());
+            } else if (line.equals("idle")) {
+                lastWrites.keySet().removeIf(name -> !name.equals("all") && !name.endsWith("/120"));
+            } else if (line.equals("finish")) {
+                finish();
+            } else {
+                say(line);
+            }
+        }
+    }
+
+    public static void main(String[] arguments) {
+        try {
+            run(Integer.parseInt(arguments[0]), Arrays.asList(arguments).subList(1, arguments.length));
+        } catch (Exception e) {
+            e.printStackTrace(System.out);
+            Runtime.getRuntime().halt(1);
+        }
+        Runtime.getRuntime().halt(0);
+    }
+}

@@ -1,0 +1,152 @@
+//! Judges each measure of a scenario against ZooKeeper's. `docs/internals/fault-matrix.md` states
+//! the same rules in prose.
+
+use std::collections::BTreeSet;
+
+use super::measures::{Cell, Client, Measure, Measures};
+use super::scenarios::{Fault, LEADER, ROLES, Scenario, Target};
+
+/// Sessions expire at the next tick.
+const TICK_MS: u64 = 2000;
+const SYNC_LIMIT_MS: u64 = 5 * TICK_MS;
+/// Scheduling, the interval between writes, and the phase of TCP's retransmissions.
+const JITTER_MS: u64 = 1000;
+/// The Java client sleeps for a random time of up to a second before it tries each server.
+const RECONNECT_MS: u64 = 3000;
+
+/// A scenario gets the last verdict in this order that any of its cells has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    Equal,
+    Better,
+    AcceptedTrade,
+    Worse,
+    /// A session expires that survives on the previous release.
+    NewExpiry,
+}
+
+/// The runs of one scenario.
+pub struct Comparison<'a> {
+    pub scenario: &'a Scenario,
+    /// The typical values of the binary under test.
+    pub ours: Measures,
+    pub zookeeper: Vec<Measures>,
+    /// Empty if no previous release is compared.
+    pub previous: Vec<Measures>,
+}
+
+impl Comparison<'_> {
+    /// The cells that are not zero everywhere.
+    pub fn cells(&self) -> BTreeSet<Cell> {
+        let runs = self.zookeeper.iter().chain(&self.previous).chain([&self.ours]);
+        runs.flat_map(|run| run.0.keys().copied()).collect()
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        self.cells().into_iter().map(|cell| self.judge(cell)).max().unwrap_or(Verdict::Equal)
+    }
+
+    pub fn judge(&self, cell: Cell) -> Verdict {
+        let ours = self.ours.get(cell);
+        let (best, worst) = self.range(&self.zookeeper, cell).unwrap_or_default();
+        let tolerance = self.tolerance(cell, worst);
+        let excess = ours.saturating_sub(worst + tolerance);
+        match cell.0 {
+            Measure::Elections => Verdict::Equal,
+            Measure::Overlaps if ours > 0 => Verdict::Worse,
+            Measure::Expiries if ours > 0 && self.range(&self.previous, cell) == Some((0, 0)) => {
+                Verdict::NewExpiry
+            }
+            _ if ours + tolerance < best => Verdict::Better,
+            _ if excess == 0 => Verdict::Equal,
+            _ if self.is_trade(cell, excess) => Verdict::AcceptedTrade,
+            _ => Verdict::Worse,
+        }
+    }
+
+    /// The lowest and the highest value of a cell, if there are runs. A fault that follows the
+    /// leadership hits other servers in each run, so then the clients of all servers count.
+    pub fn range(&self, runs: &[Measures], (measure, client): Cell) -> Option<(u64, u64)> {
+        let clients = if self.scenario.steps.iter().any(|it| it.target == Target::CurrentLeader) {
+            (0..ROLES.len()).map(|server| client.map(|it| Client { server, ..it })).collect()
+        } else {
+            vec![client]
+        };
+        let values = runs.iter().flat_map(|run| clients.iter().map(|it| run.get((measure, *it))));
+        values.clone().min().zip(values.max())
+    }
+
+    fn tolerance(&self, (measure, client): Cell, reference: u64) -> u64 {
+        match measure {
+            Measure::OutageMs => {
+                let has_reconnected = self.ours.get((Measure::Disconnects, client)) > 0;
+                JITTER_MS + reference / 10 + if has_reconnected { RECONNECT_MS } else { 0 }
+            }
+            Measure::ReleaseMs => JITTER_MS + TICK_MS,
+            _ => reference / 3,
+        }
+    }
+
+    /// Whether the lock guarantee forces this excess over ZooKeeper's value.
+    fn is_trade(&self, (measure, client): Cell, excess: u64) -> bool {
+        let Some(client) = client else { return false };
+        let unreachable_ms = self.scenario.unreachable_ms(client.server);
+        match measure {
+            // The server's lease covers a third of the session timeout.
+            Measure::Disconnects => unreachable_ms >= client.timeout_ms / 3,
+            // Every transfer that an operator requests grants a full timeout.
+            Measure::ReleaseMs if self.scenario.steps[0].fault == Fault::Transfer => true,
+            // One more timeout, not one for each election: elections have to converge.
+            Measure::ReleaseMs => {
+                let lost_ms = unreachable_ms.max(self.scenario.unreachable_ms(LEADER));
+                (lost_ms > 0 || self.ours.get((Measure::Elections, None)) > 0)
+                    && excess <= client.timeout_ms + lost_ms.min(SYNC_LIMIT_MS)
+            }
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Verdict::{AcceptedTrade, Better, Equal, NewExpiry, Worse};
+    use super::{Comparison, Measures};
+    use crate::faults::scenarios;
+
+    #[test]
+    fn trades_are_told_from_regressions() {
+        let overlap = "0 acquired 2/4 1\n5 acquired 2/4 1\n9 told 2/4 1";
+        // Events on Oxkeeper, ZooKeeper and the previous release; `|` separates runs.
+        let cases = [
+            ("1 SUSPENDED 2/10", "", "", AcceptedTrade),
+            ("1 SUSPENDED 2/30", "", "", Worse),
+            ("1 SUSPENDED 1/10", "", "", Worse),
+            ("1 SUSPENDED 1/10||", "", "", Equal),
+            ("1 SUSPENDED 1/10", "|1 SUSPENDED 1/10", "", Equal),
+            ("", "1 SUSPENDED 1/10", "", Better),
+            ("1 LOST 2/4", "", "1 LOST 2/4", Worse),
+            ("1 LOST 2/4", "1 LOST 2/4", "1 LOST 2/4", Equal),
+            ("1 LOST 2/4", "1 LOST 2/4", "", NewExpiry),
+            ("1 outage all 6000", "1 outage all 5000", "", Equal),
+            ("1 outage all 7000\n2 outage all 200", "1 outage all 5000", "", Worse),
+            ("20000 released 2/12", "13000 released 2/12", "", AcceptedTrade),
+            ("20000 released 1/12", "13000 released 1/12", "", Worse),
+            ("1 election all 2\n20000 released 1/12", "13000 released 1/12", "", AcceptedTrade),
+            ("1 election all 2\n45000 unreleased 1/12", "13000 released 1/12", "", Worse),
+            ("0 acquired 2/4 1\n5 told 2/4 1\n9 acquired 2/4 1", overlap, "", Better),
+            (&format!("{overlap}||"), overlap, "", Worse),
+        ];
+        let all = scenarios::all();
+        let scenario = all.iter().find(|it| it.name == "silence-follower-5s").unwrap();
+        let runs = |events: &str| events.split('|').map(Measures::parse).collect::<Vec<_>>();
+        for (ours, zookeeper, previous, expected) in cases {
+            let comparison = Comparison {
+                scenario,
+                ours: Measures::typical(&runs(ours)),
+                zookeeper: runs(zookeeper),
+                previous: runs(previous),
+            };
+            assert_eq!(comparison.verdict(), expected, "{ours:?} against {zookeeper:?}");
+        }
+    }
+}

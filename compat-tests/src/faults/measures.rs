@@ -1,0 +1,104 @@
+//! Reduces the events that `Faults.java` prints to the measures of one run.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::scenarios::ROLES;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Measure {
+    /// How often Curator reported `SUSPENDED`.
+    Disconnects,
+    /// How often Curator reported `LOST`.
+    Expiries,
+    /// How often one of the client's locks had two holders.
+    Overlaps,
+    /// The longest time between two acknowledged writes.
+    OutageMs,
+    /// The time from a holder's death until a contender had its lock, or until the run ended.
+    ReleaseMs,
+    /// New epochs in which a write was acknowledged.
+    Elections,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Client {
+    /// Index of the server that it first connected to.
+    pub server: usize,
+    pub timeout_ms: u64,
+}
+
+/// A measure of one client or, without a client, of the ensemble.
+pub type Cell = (Measure, Option<Client>);
+
+/// The cells of a run that are not zero.
+#[derive(Clone, Debug, Default)]
+pub struct Measures(pub BTreeMap<Cell, u64>);
+
+impl Measures {
+    pub fn parse(events: &str) -> Measures {
+        let mut cells = BTreeMap::new();
+        let mut holders = BTreeMap::new();
+        for line in events.lines() {
+            let words: Vec<&str> = line.split(' ').collect();
+            let [time, event, name, ref rest @ ..] = words[..] else { continue };
+            let (measure, ms) = match (event, rest) {
+                ("SUSPENDED", _) => (Measure::Disconnects, None),
+                ("LOST", _) => (Measure::Expiries, None),
+                ("election", _) => (Measure::Elections, None),
+                ("outage", &[length]) => (Measure::OutageMs, Some(length)),
+                ("released" | "unreleased", _) => (Measure::ReleaseMs, Some(time)),
+                ("acquired" | "told", &[lock]) => {
+                    let count = holders.entry((name, lock)).or_insert(0);
+                    *count += if event == "acquired" { 1 } else { -1 };
+                    if *count < 2 {
+                        continue;
+                    }
+                    (Measure::Overlaps, None)
+                }
+                _ => continue,
+            };
+            let value: &mut u64 = cells.entry((measure, Client::parse(name))).or_default();
+            *value = ms.map_or(*value + 1, |ms| (*value).max(ms.parse().expect("milliseconds")));
+        }
+        Measures(cells)
+    }
+
+    pub fn get(&self, cell: Cell) -> u64 {
+        self.0.get(&cell).copied().unwrap_or(0)
+    }
+
+    /// The clients for which this measure is not zero, with its values.
+    pub fn of_clients(&self, wanted: Measure) -> impl Iterator<Item = (Client, u64)> {
+        let cells = self.0.iter().filter(move |((measure, _), _)| *measure == wanted);
+        cells.filter_map(|((_, client), value)| Some(((*client)?, *value)))
+    }
+
+    /// The median of each cell; of two middle values, the worse one. One overlap is enough to
+    /// break the lock guarantee, so overlaps are those of the worst run.
+    pub fn typical(runs: &[Measures]) -> Measures {
+        let typical = |&cell: &Cell| {
+            let mut values: Vec<u64> = runs.iter().map(|run| run.get(cell)).collect();
+            values.sort_unstable();
+            let rank = if cell.0 == Measure::Overlaps { runs.len() - 1 } else { runs.len() / 2 };
+            (values[rank] > 0).then_some((cell, values[rank]))
+        };
+        Measures(runs.iter().flat_map(|run| run.0.keys()).filter_map(typical).collect())
+    }
+}
+
+impl Client {
+    fn parse(name: &str) -> Option<Client> {
+        let (number, timeout_s) = name.split_once('/')?;
+        Some(Client {
+            server: number.parse::<usize>().ok()? - 1,
+            timeout_ms: timeout_s.parse::<u64>().ok()? * 1000,
+        })
+    }
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} T={}", ROLES[self.server], self.timeout_ms / 1000)
+    }
+}

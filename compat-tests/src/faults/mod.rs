@@ -1,0 +1,9 @@
+//! The fault matrix: what Curator clients notice of a fault, on ZooKeeper and on Oxkeeper.
+//! `docs/internals/fault-matrix.md` explains the method, and `bin/faults.rs` is the command.
+
+pub mod comparison;
+pub mod measures;
+pub mod report;
+pub mod results;
+pub mod run;
+pub mod scenarios;

@@ -1,0 +1,185 @@
+//! The scenarios of the fault matrix, as data. `run` executes them.
+
+use Fault::{
+    DiskStall, ElectionPort, ForgottenElectionLink, Inbound, Kill, Offline, Outbound, Pause,
+    QuorumPort, Reset, Silence, Stop, Transfer,
+};
+use Target::{All, CurrentLeader, Follower, Leader};
+
+/// The roles of the servers when a scenario starts, by index.
+pub const ROLES: [&str; 3] = ["bystander", "follower", "leader"];
+/// The follower that no fault singles out, and that is down in some scenarios.
+pub const BYSTANDER: usize = 0;
+pub const FOLLOWER: usize = 1;
+pub const LEADER: usize = 2;
+
+/// The length of a fault that is never repaired.
+pub const PERMANENT: u64 = u64::MAX;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Packets between the target and the other servers are dropped.
+    Silence,
+    /// All packets of the target are dropped, including those of clients.
+    Offline,
+    /// Packets between the target and the other servers are answered with resets.
+    Reset,
+    /// Packets from the other servers to the target are dropped.
+    Inbound,
+    /// Packets from the target to the other servers are dropped.
+    Outbound,
+    QuorumPort,
+    ElectionPort,
+    /// A firewall forgets the open election connection between the target and the bystander.
+    ForgottenElectionLink,
+    /// SIGSTOP.
+    Pause,
+    /// `fsync` and `fdatasync` do not return.
+    DiskStall,
+    /// SIGKILL, and a restart when the fault ends.
+    Kill,
+    /// SIGTERM, and a restart when the fault ends.
+    Stop,
+    /// A leadership transfer. ZooKeeper has none, so the reference is an undisturbed ensemble.
+    Transfer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The server that led when the scenario started.
+    Leader,
+    CurrentLeader,
+    Follower,
+    All,
+}
+
+/// A fault that is injected `count` times, each followed by `calm_ms` without it.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    pub fault: Fault,
+    pub target: Target,
+    pub length_ms: u64,
+    pub calm_ms: u64,
+    pub count: u32,
+}
+
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    pub name: String,
+    pub is_one_down: bool,
+    pub steps: Vec<Step>,
+}
+
+impl Scenario {
+    /// Whether most lock holders only ping. A client whose write hangs disconnects by itself, but
+    /// an idle one stays as long as its server answers, so only idle ones test the lock guarantee.
+    pub fn is_idle(&self) -> bool {
+        self.name.starts_with("idle")
+    }
+
+    /// The length of the longest fault that can separate this server from a quorum.
+    pub fn unreachable_ms(&self, server: usize) -> u64 {
+        let separates = |step: &&Step| match (step.fault, step.target) {
+            (ElectionPort | ForgottenElectionLink | DiskStall, _) => false,
+            (_, Leader) => server == LEADER || self.is_one_down,
+            (_, Follower) => server == FOLLOWER || self.is_one_down,
+            (_, CurrentLeader | All) => true,
+        };
+        self.steps.iter().filter(separates).map(|step| step.length_ms).max().unwrap_or(0)
+    }
+}
+
+/// Scenarios with one fault, for each of these lengths in seconds. Here and in [`SEQUENCES`], the
+/// bystander is down if the name starts with `one-down`.
+const SINGLE: &[(&str, Fault, Target, &[u64])] = &[
+    ("idle-silence-all", Silence, All, &[3, 5]),
+    ("idle-silence-leader", Silence, Leader, &[PERMANENT]),
+    ("idle-silence-follower", Silence, Follower, &[PERMANENT]),
+    ("idle-outbound-follower", Outbound, Follower, &[15]),
+    ("idle-quorum-port-leader", QuorumPort, Leader, &[15]),
+    ("silence-all", Silence, All, &[1, 2, 3, 5, 15]),
+    ("silence-leader", Silence, Leader, &[3, PERMANENT]),
+    ("silence-follower", Silence, Follower, &[5, PERMANENT]),
+    ("offline-leader", Offline, Leader, &[1, 3, 5, PERMANENT]),
+    ("offline-follower", Offline, Follower, &[2, 3, 5, 15]),
+    ("reset-all", Reset, All, &[1, 5]),
+    ("reset-leader", Reset, Leader, &[3, PERMANENT]),
+    ("reset-follower", Reset, Follower, &[1, PERMANENT]),
+    ("inbound-leader", Inbound, Leader, &[3, PERMANENT]),
+    ("outbound-leader", Outbound, Leader, &[5]),
+    ("inbound-follower", Inbound, Follower, &[15]),
+    ("outbound-follower", Outbound, Follower, &[3]),
+    ("quorum-port-leader", QuorumPort, Leader, &[3, 15, PERMANENT]),
+    ("election-port-all", ElectionPort, All, &[PERMANENT]),
+    ("pause-leader", Pause, Leader, &[1, 3, 5, 15]),
+    ("pause-follower", Pause, Follower, &[3, 15]),
+    ("pause-all", Pause, All, &[3]),
+    ("disk-leader", DiskStall, Leader, &[5, PERMANENT]),
+    ("disk-follower", DiskStall, Follower, &[15]),
+    ("disk-all", DiskStall, All, &[3, 15]),
+    ("kill-leader", Kill, Leader, &[PERMANENT]),
+    ("kill-follower", Kill, Follower, &[PERMANENT]),
+    ("stop-leader", Stop, Leader, &[3]),
+    ("one-down-silence-all", Silence, All, &[1, 5]),
+    ("one-down-reset-all", Reset, All, &[1]),
+    ("one-down-pause-leader", Pause, Leader, &[3]),
+    ("one-down-pause-follower", Pause, Follower, &[3]),
+    ("one-down-disk-follower", DiskStall, Follower, &[5]),
+    ("one-down-kill-leader", Kill, Leader, &[3]),
+];
+
+const THREE_PAUSES: Step = recurring(Pause, CurrentLeader, 2000, 9000, 3);
+
+const SEQUENCES: &[(&str, &[Step])] = &[
+    ("recurring-pause-leader-2s", &[recurring(Pause, CurrentLeader, 2000, 9000, 5)]),
+    ("recurring-pause-leader-5s", &[recurring(Pause, CurrentLeader, 5000, 12_000, 4)]),
+    ("recurring-silence-all-1s", &[recurring(Silence, All, 1000, 5000, 6)]),
+    ("recurring-silence-follower-3s", &[recurring(Silence, Follower, 3000, 9000, 4)]),
+    ("pauses-then-kill-leader", &[THREE_PAUSES, once(Kill, CurrentLeader, PERMANENT)]),
+    ("pauses-then-offline-leader", &[THREE_PAUSES, once(Offline, CurrentLeader, PERMANENT)]),
+    (
+        "forgotten-election-link-then-pause-leader",
+        &[latent(ForgottenElectionLink, Follower), once(Pause, Leader, 3000)],
+    ),
+    (
+        "election-port-then-silence-leader",
+        &[latent(ElectionPort, All), once(Silence, Leader, 1500)],
+    ),
+    ("one-down-transfers", &[recurring(Transfer, CurrentLeader, 0, 200, 200)]),
+];
+
+/// Returns all scenarios. The long ones come first, so that concurrent jobs finish together.
+pub fn all() -> Vec<Scenario> {
+    let sequences = SEQUENCES.iter().map(|&(name, steps)| (name.to_owned(), steps.to_vec()));
+    let single = SINGLE.iter().flat_map(|&(name, fault, target, lengths)| {
+        lengths.iter().map(move |&seconds| {
+            let length = if seconds == PERMANENT { "permanent" } else { &format!("{seconds}s") };
+            (format!("{name}-{length}"), vec![once(fault, target, seconds.saturating_mul(1000))])
+        })
+    });
+    sequences
+        .chain(single)
+        .map(|(name, steps)| Scenario { is_one_down: name.starts_with("one-down"), name, steps })
+        .collect()
+}
+
+/// The calm outlasts `syncLimit`, after which ZooKeeper reacts to most faults.
+const fn once(fault: Fault, target: Target, length_ms: u64) -> Step {
+    let calm_ms = if length_ms == PERMANENT { 25_000 } else { 12_000 };
+    Step { fault, target, length_ms, calm_ms, count: 1 }
+}
+
+/// A permanent fault that does no harm until the next one.
+const fn latent(fault: Fault, target: Target) -> Step {
+    Step { calm_ms: 3000, ..once(fault, target, PERMANENT) }
+}
+
+const fn recurring(
+    fault: Fault,
+    target: Target,
+    length_ms: u64,
+    period_ms: u64,
+    count: u32,
+) -> Step {
+    Step { fault, target, length_ms, calm_ms: period_ms - length_ms, count }
+}
