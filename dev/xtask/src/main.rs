@@ -12,6 +12,7 @@ mod clients;
 mod coverage;
 mod dependencies;
 mod dist;
+mod faults;
 mod fuzz;
 mod install;
 mod jute;
@@ -87,6 +88,12 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "bench",
         "[WHAT] [workload...] [options]: measures Oxkeeper beside Java's server",
         |root, arguments| bench::run(root, arguments),
+    ),
+    (
+        "faults",
+        "[NAME...] [--list] [--jobs N] [--runs N] [--part I/N] [--only SUBJECT]: compares what \
+         clients notice of faults on ZooKeeper and on Oxkeeper",
+        faults::run,
     ),
     (
         "real",
