@@ -47,6 +47,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("admin", &[&JAVA], &[Patient]),
     ("alerts", &[&PROMETHEUS], &[Patient]),
     ("audit", &[&JAVA], &[Patient]),
+    ("availability", &[&COMPILERS, &JAVA_CLIENTS, &NETWORK], &[Alone]),
     ("backup", &[&JAVA], &[Patient]),
     ("batches", &[], &[]),
     ("budgets", &[], &[]),
