@@ -119,6 +119,9 @@ pub static BROWSER: Need = Need {
     ..Need::packages("browser", &["chromium", "nodejs", "npm"])
 };
 pub static GO: Need = Need { fetch: clients::fetch_go, ..Need::packages("go", &["golang-go"]) };
+/// The linearizability checker.
+pub static PORCUPINE: Need =
+    Need { fetch: build_porcupine, ..Need::packages("porcupine", &["golang-go"]) };
 pub static RUST_CLIENT: Need =
     Need { fetch: clients::fetch_rust, ..Need::packages("rust-client", &[]) };
 /// Debian's C client, with its headers and programs.
@@ -205,6 +208,7 @@ pub static FOR_CI: &[&Need] = &[
     &NODE,
     &BROWSER,
     &GO,
+    &PORCUPINE,
     &RUST_CLIENT,
     &C_CLIENT,
     &SECURE_C_CLIENT,
@@ -338,6 +342,13 @@ fn fetch_reference() -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Builds the checker where `compat-tests` expects it. Go skips the build if nothing has changed.
+fn build_porcupine() -> Result<(), String> {
+    let mut build = Command::new("go");
+    build.args(["build", "-buildvcs=false", "-o"]).arg(clients::target().join("porcupine"));
+    execute(build.current_dir(clients::workspace().join("compat-tests/porcupine")))
 }
 
 fn has_helm() -> bool {

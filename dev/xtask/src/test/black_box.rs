@@ -8,8 +8,8 @@ use super::step::{Lane, Programs, Scope, Step};
 use crate::clients::target;
 use crate::prerequisites::{
     BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_CLIENTS,
-    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PROMETHEUS, RUST_CLIENT,
-    SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
+    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE, PROMETHEUS,
+    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
 };
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
@@ -57,7 +57,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("capi_fire", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
     ("certificates", &[&JAVA, &TLS_TOOLS], &[Patient]),
     ("certs", &[&JAVA], &[Patient]),
-    ("chaos", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Sequential, Alone]),
     ("cli", &[&JAVA], &[Patient]),
     ("clickhouse", &[&JAVA, &CHDB], &[]),
     ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
@@ -82,14 +82,14 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("kerberos_tokens", &[&JAVA, &KDC], &[Patient]),
     ("kill", &[&JAVA], &[]),
     ("limits", &[], &[]),
-    ("links", &[&JAVA, &COMPILERS], &[Sequential, Alone]),
+    ("links", &[&JAVA, &COMPILERS, &PORCUPINE], &[Sequential, Alone]),
     ("local_sessions", &[&JAVA], &[Sequential]),
     ("locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential, Alone]),
     ("long_acls", &[&JAVA], &[]),
     ("members", &[&JAVA], &[Sequential, DebugServer]),
     ("memory", &[&JAVA], &[]),
     ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
-    ("mixed", &[&JAVA], &[Sequential]),
+    ("mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
     ("on_call", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
     ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
     ("past", &[&JAVA], &[Patient]),
@@ -97,7 +97,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("random", &[&JAVA], &[Patient]),
     ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
     ("readers", &[&JAVA, &KDC, &TLS_TOOLS], &[Patient]),
-    ("reconfig", &[&JAVA, &C_CLIENT], &[Sequential, DebugServer, CLibrary]),
+    ("reconfig", &[&JAVA, &C_CLIENT, &PORCUPINE], &[Sequential, DebugServer, CLibrary]),
     ("reload", &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &TLS_TOOLS], &[CLibrary, Alone]),
     ("resources", &[&COMPILERS, &EXT4], &[]),
     ("scripts", &[&JAVA], &[Patient]),
@@ -107,19 +107,19 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
         &[CLibrary],
     ),
     ("secure_http", &[&JAVA, &TLS_TOOLS], &[Patient]),
-    ("secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential, Patient]),
+    ("secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS, &PORCUPINE], &[Sequential, Patient]),
     ("secure_tools", &[&JAVA, &C_CLIENT, &KDC, &TLS_TOOLS], &[Patient, CLibrary]),
     ("sessions", &[&JAVA, &NETWORK], &[Sequential, Alone]),
     ("shapes", &[], &[LoadGenerator]),
-    ("silence", &[&JAVA, &NETWORK], &[Alone]),
+    ("silence", &[&JAVA, &NETWORK, &PORCUPINE], &[Alone]),
     ("storm", &[], &[Sequential, Alone]),
-    ("successions", &[&JAVA], &[Alone]),
-    ("swap", &[&JAVA_CLIENTS, &KAZOO], &[Sequential]),
+    ("successions", &[&JAVA, &PORCUPINE], &[Alone]),
+    ("swap", &[&JAVA_CLIENTS, &KAZOO, &PORCUPINE], &[Sequential]),
     ("syncs", &[&STRACE], &[]),
     ("threads", &[&JAVA], &[Alone]),
     ("tools", &[&JAVA], &[LoadGenerator, Patient]),
     ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
-    ("upgrade", &[&COMPILERS], &[Sequential]),
+    ("upgrade", &[&COMPILERS, &PORCUPINE], &[Sequential]),
     ("wildcards", &[&JAVA, &NETWORK], &[]),
     ("zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
 ];
@@ -127,7 +127,8 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
 /// Returns the steps that CI runs.
 pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     let helpers = Step::tests(&format!("{PREFIX}helpers"), scope, PACKAGE, Programs::Library);
-    let mut steps = vec![helpers.needs(&[&JAVA, &KILL, &NETWORK]).after(&[RELEASE_BUILD])];
+    let mut steps =
+        vec![helpers.needs(&[&JAVA, &KILL, &NETWORK, &PORCUPINE]).after(&[RELEASE_BUILD])];
     for file in files(root)? {
         let mut step = step(&file, scope);
         if has(&file, DebugServer) {

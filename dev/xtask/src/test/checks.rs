@@ -13,7 +13,7 @@ use super::step::{Lane, Programs, Scope, Step};
 use crate::bench;
 use crate::clients::target;
 use crate::dependencies::UNOPTIMISED;
-use crate::prerequisites::{COMPILERS, GSSAPI, VALGRIND};
+use crate::prerequisites::{COMPILERS, GSSAPI, PORCUPINE, VALGRIND};
 
 /// Names of the builds. The black box tests the release build; the tests themselves are debug
 /// builds, since link-time optimisation of each would take minutes.
@@ -21,6 +21,9 @@ pub const RELEASE_BUILD: &str = "release build";
 pub const DEBUG_BUILD: &str = "debug build";
 pub const C_LIBRARY: &str = "C library";
 pub const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY];
+
+/// Older versions of gofmt exit with 0 even if they find differences.
+const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#;
 
 /// Returns all steps, for a whole run.
 pub fn all(root: &Path) -> Result<Vec<Step>, String> {
@@ -99,6 +102,7 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     steps.extend(
         [
             lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
+            Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
             Step::tests("simulator", scope, "oxkeeper-sim", Programs::All).args(&["--ignored"]),
             Step::new("instructions", &bench::count_command(&target(), false))
                 .needs(&[&VALGRIND])
