@@ -2,9 +2,9 @@
 //! write, read and move between members with their sessions, as real clients do. `verdict` checks
 //! the history; `ensemble` controls the members.
 //!
-//! The clients share a few registers (nodes whose data is set, each value once), and each creates
-//! nodes of its own. A client has one request in flight, so each request is known to be
-//! acknowledged, refused or undecided.
+//! The clients share a few registers: znodes whose data is set, each value once, and whose
+//! sequential children form a queue. A client has one request in flight, so each request is known
+//! to be acknowledged, refused or undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,17 +16,17 @@ use std::time::{Duration, Instant};
 use oxkeeper_testkit::{Rng, Wait};
 
 use crate::connection::{Connect, Connected, Connection};
-use crate::ensemble::POLL;
+use crate::ensemble::{POLL, Tree};
 use crate::load::{Session, header};
-use crate::wire::{Reader, Request, Short, op, open, request};
+use crate::wire::{Reader, Request, Short, hex, op, open, request};
 
-const BAD_VERSION: i32 = -103;
+pub(crate) const NO_NODE: i32 = -101;
+pub(crate) const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
+const SEQUENTIAL: i32 = 2;
 
 /// Parent of the registers.
 pub const REGISTERS: &str = "/registers";
-/// Parent of the nodes that belong to one client.
-pub const OWN: &str = "/own";
 
 /// Size and speed of a load.
 #[derive(Clone, Debug)]
@@ -40,8 +40,6 @@ pub struct Shape {
     pub timeout: Duration,
     /// Delay between two requests of a client.
     pub pause: Duration,
-    /// Percentage of requests that create a node.
-    pub create_percent: u64,
 }
 
 impl Default for Shape {
@@ -53,7 +51,6 @@ impl Default for Shape {
             session_timeout_ms: 60_000,
             timeout: Duration::from_secs(8),
             pause: Duration::from_millis(3),
-            create_percent: 10,
         }
     }
 }
@@ -61,44 +58,67 @@ impl Default for Shape {
 /// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// setData of a register, conditional on the version if there is one.
-    Write { register: u32, value: u64, version: Option<i32> },
-    /// getData of a register, after a sync if `is_synced`.
-    Read { register: u32, is_synced: bool },
-    /// Creation of a permanent node that belongs to the client.
-    Create { number: u64 },
+    /// One operation, or a `multi` with at most one of each kind. `value` is the data they write.
+    Write { value: u64, ops: Vec<Op> },
+    /// getData, after a sync if `is_synced`.
+    Read { is_synced: bool },
+}
+
+impl Action {
+    /// The operations of a write; none for a read.
+    pub fn ops(&self) -> &[Op] {
+        match self {
+            Action::Write { ops, .. } => ops,
+            Action::Read { .. } => &[],
+        }
+    }
+
+    pub fn sets_data(&self) -> bool {
+        self.ops().iter().any(|op| matches!(op, Op::SetData { .. }))
+    }
+}
+
+/// A change to a register.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Op {
+    /// Conditional on the version if there is one.
+    SetData { version: Option<i32> },
+    /// Creates a sequential child.
+    Create,
+    /// Deletes the child that was the oldest when the client last saw the register.
+    Delete { sequence: i32 },
+}
+
+/// The checked fields of a register's Stat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stat {
+    pub mzxid: i64,
+    pub version: i32,
+    pub cversion: i32,
+    pub num_children: i32,
 }
 
 /// Result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// No reply: the request may take effect before, after or never.
+    /// No reply: the write took effect before the event ended, or never.
     Unknown,
-    Written {
-        zxid: i64,
-        version: i32,
-    },
-    /// The register had another version.
-    Refused {
-        zxid: i64,
-    },
+    /// `stat` is the result of a setData, `sequence` that of a create.
+    Written { zxid: i64, stat: Option<Stat>, sequence: Option<i32> },
+    /// The register had another version, or the child did not exist.
+    Refused { zxid: i64, error: i32 },
     /// Value 0 is the register's initial value.
-    Seen {
-        value: u64,
-        mzxid: i64,
-        version: i32,
-    },
-    Created {
-        zxid: i64,
-    },
+    Seen { value: u64, stat: Stat },
 }
 
 /// One request of one client. Times count from the start of the load.
 #[derive(Clone, Debug)]
 pub struct Event {
     pub client: usize,
+    pub register: u32,
     pub begun: Duration,
-    /// Time of the reply, or of the client's timeout.
+    /// Time of the reply. Without one, the time at which a later write of the client was
+    /// acknowledged, or `Duration::MAX`.
     pub ended: Duration,
     pub action: Action,
     pub outcome: Outcome,
@@ -130,10 +150,13 @@ pub struct History {
 impl History {
     /// Acknowledged writes.
     pub fn acknowledged(&self) -> usize {
-        let is_write = |event: &&Event| {
-            matches!(event.outcome, Outcome::Written { .. } | Outcome::Created { .. })
-        };
+        let is_write = |event: &&Event| matches!(event.outcome, Outcome::Written { .. });
         self.events.iter().filter(is_write).count()
+    }
+
+    /// The events of one register, by start time.
+    pub fn of(&self, register: u32) -> impl Iterator<Item = &Event> {
+        self.events.iter().filter(move |event| event.register == register)
     }
 }
 
@@ -141,14 +164,8 @@ pub fn register_path(register: u32) -> String {
     format!("{REGISTERS}/{register}")
 }
 
-/// The path of a client's node.
-pub fn own_path(client: usize, number: u64) -> String {
-    format!("{OWN}/{client}-{number:06}")
-}
-
-/// The data of a client's node.
-pub fn own_value(client: usize, number: u64) -> String {
-    format!("client {client} number {number}")
+fn child_path(register: u32, sequence: i32) -> String {
+    format!("{REGISTERS}/{register}/{sequence:010}")
 }
 
 /// State that all clients of a load share.
@@ -234,7 +251,7 @@ impl Drop for RecordedLoad {
 }
 
 fn make_registers(addresses: &[SocketAddr], shape: &Shape) {
-    let mut paths = vec![REGISTERS.to_owned(), OWN.to_owned(), "/ephemeral".to_owned()];
+    let mut paths = vec![REGISTERS.to_owned(), "/ephemeral".to_owned()];
     paths.extend((0..shape.registers).map(register_path));
     let mut next = 0;
     POLL.for_some("the creation of the registers", || {
@@ -262,9 +279,10 @@ struct Client {
     next_member: usize,
     xid: i32,
     last_zxid: i64,
-    next_number: u64,
-    /// Last known version of each register.
-    versions: BTreeMap<u32, i32>,
+    /// Last known Stat of each register.
+    stats: BTreeMap<u32, Stat>,
+    /// Index of the event of a write that got no reply and may still take effect.
+    unfenced: Option<usize>,
     events: Vec<Event>,
     summary: ClientSummary,
 }
@@ -291,8 +309,8 @@ impl Client {
             next_member: index,
             xid: 0,
             last_zxid: 0,
-            next_number: 0,
-            versions: BTreeMap::new(),
+            stats: BTreeMap::new(),
+            unfenced: None,
             events: Vec::new(),
             summary,
         }
@@ -366,15 +384,21 @@ impl Client {
             self.make_ephemeral()?;
         }
         let register = self.random.u32(..self.shared.shape.registers);
-        let creates = self.shared.shape.create_percent;
+        let stat = self.stats.get(&register).copied().unwrap_or_default();
+        let set = Op::SetData { version: None };
+        let set_if = Op::SetData { version: Some(stat.version) };
+        // cversion counts creates and deletes, so this is the number of deleted children.
+        let delete = Op::Delete { sequence: (stat.cversion - stat.num_children) / 2 };
         match self.random.u64(..100) {
-            0..40 => self.write(register, None),
-            40..50 => {
-                let version = self.versions.get(&register).copied().unwrap_or(0);
-                self.write(register, Some(version))
-            }
-            50..70 => self.read(register, true),
-            at if at >= 100 - creates => self.create(),
+            0..32 => self.write(register, &[set]),
+            32..38 => self.write(register, &[set_if]),
+            38..46 => self.write(register, &[Op::Create]),
+            46..54 => self.write(register, &[delete]),
+            54..58 => self.write(register, &[Op::Create, set]),
+            // The operation that can fail comes last, so that the others must be rolled back.
+            58..61 => self.write(register, &[Op::Create, set_if]),
+            61..66 => self.write(register, &[set, Op::Create, delete]),
+            66..84 => self.read(register, true),
             _ => self.read(register, false),
         }
     }
@@ -409,17 +433,41 @@ impl Client {
         Ok(answers)
     }
 
-    fn note(&mut self, begun: Duration, action: Action, outcome: Outcome) {
-        if matches!(outcome, Outcome::Written { .. } | Outcome::Created { .. }) {
-            self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
+    fn note(&mut self, register: u32, begun: Duration, action: Action, outcome: Outcome) {
+        let mut ended = self.shared.begun.elapsed();
+        match outcome {
+            Outcome::Written { stat, .. } => {
+                self.shared.acknowledged.fetch_add(1, Ordering::Relaxed);
+                self.stats.extend(stat.map(|stat| (register, stat)));
+            }
+            Outcome::Seen { stat, .. } => {
+                self.stats.insert(register, stat);
+            }
+            Outcome::Unknown => {
+                ended = Duration::MAX;
+                self.unfenced = Some(self.events.len());
+            }
+            Outcome::Refused { .. } => {}
         }
-        self.events.push(Event {
-            client: self.index,
-            begun,
-            ended: self.shared.begun.elapsed(),
-            action,
-            outcome,
-        });
+        self.events.push(Event { client: self.index, register, begun, ended, action, outcome });
+    }
+
+    /// Closes the interval in which the last write, if it got no reply, can take effect.
+    ///
+    /// Each write left open until the end of the history would double the checker's search. But a
+    /// session's writes are applied in order: once a later one is acknowledged, the earlier one has
+    /// taken effect or never will. The later write changes no register, so it can be retried
+    /// through any outage without adding unknown outcomes.
+    fn fence(&mut self) -> Result<(), Lost> {
+        let Some(index) = self.unfenced else { return Ok(()) };
+        let error = self.ask(&[request::set_data(REGISTERS, Some(b"fence"), -1)])?[0].1;
+        if error != 0 {
+            self.report(format!("error {error} for a fence"));
+            return Err(Lost);
+        }
+        self.events[index].ended = self.shared.begun.elapsed();
+        self.unfenced = None;
+        Ok(())
     }
 
     fn make_ephemeral(&mut self) -> Result<(), Lost> {
@@ -438,48 +486,23 @@ impl Client {
         Ok(())
     }
 
-    fn write(&mut self, register: u32, version: Option<i32>) -> Result<(), Lost> {
+    fn write(&mut self, register: u32, ops: &[Op]) -> Result<(), Lost> {
+        self.fence()?;
         let value = self.shared.next_value.fetch_add(1, Ordering::Relaxed);
-        let action = Action::Write { register, value, version };
+        let action = Action::Write { value, ops: ops.to_vec() };
         let begun = self.shared.begun.elapsed();
-        let text = value.to_string();
-        let request = request::set_data(
-            &register_path(register),
-            Some(text.as_bytes()),
-            version.unwrap_or(-1),
-        );
-        let answer = match self.ask(&[request]) {
-            Ok(answer) => answer,
-            Err(Lost) => {
-                self.note(begun, action, Outcome::Unknown);
-                return Err(Lost);
-            }
-        };
-        let (zxid, error, body) = &answer[0];
-        match *error {
-            0 => {
-                let Ok((mzxid, written)) = stat_of(&mut Reader::new(body)) else {
-                    self.report(format!("no Stat in the answer to {action:?}"));
-                    return Err(Lost);
-                };
-                if mzxid != *zxid {
-                    self.report(format!("{action:?} has zxid {zxid:#x} and its Stat {mzxid:#x}"));
-                }
-                self.versions.insert(register, written);
-                self.note(begun, action, Outcome::Written { zxid: *zxid, version: written });
-            }
-            BAD_VERSION if version.is_some() => {
-                self.versions.remove(&register);
-                self.note(begun, action, Outcome::Refused { zxid: *zxid });
-            }
-            other => {
-                self.report(format!("error {other} for {action:?}"));
-                // Whatever it means, nothing is known of the write.
-                self.note(begun, action, Outcome::Unknown);
-                return Err(Lost);
-            }
-        }
-        Ok(())
+        let outcome = self.ask(&[write_request(register, value, ops)]).ok().and_then(|answers| {
+            let (zxid, error, body) = &answers[0];
+            write_outcome(ops, *zxid, *error, body).or_else(|| {
+                self.report(format!(
+                    "unexpected reply to {action:?}: zxid {zxid:#x}, error {error}, body {}",
+                    hex(body)
+                ));
+                None
+            })
+        });
+        self.note(register, begun, action, outcome.clone().unwrap_or(Outcome::Unknown));
+        outcome.map(drop).ok_or(Lost)
     }
 
     fn read(&mut self, register: u32, is_synced: bool) -> Result<(), Lost> {
@@ -490,7 +513,7 @@ impl Client {
             requests.insert(0, request::path(op::SYNC, &path));
         }
         let answers = self.ask(&requests)?;
-        let action = Action::Read { register, is_synced };
+        let action = Action::Read { is_synced };
         for (_, error, body) in &answers {
             if *error != 0 {
                 self.report(format!("error {error} for {action:?}"));
@@ -507,46 +530,73 @@ impl Client {
             .ok()
             .flatten()
             .and_then(|bytes| std::str::from_utf8(bytes).ok()?.parse().ok());
-        let (Some(value), Ok((mzxid, version))) = (value, stat_of(&mut reader)) else {
+        let (Some(value), Ok(stat)) = (value, stat_of(&mut reader)) else {
             self.report(format!("unreadable answer to {action:?}"));
             return Err(Lost);
         };
-        self.versions.insert(register, version);
-        self.note(begun, action, Outcome::Seen { value, mzxid, version });
-        Ok(())
-    }
-
-    fn create(&mut self) -> Result<(), Lost> {
-        self.next_number += 1;
-        let number = self.next_number;
-        let action = Action::Create { number };
-        let begun = self.shared.begun.elapsed();
-        let request =
-            request::create(&own_path(self.index, number), &own_value(self.index, number));
-        match self.ask(&[request]) {
-            Ok(answer) if answer[0].1 == 0 => {
-                self.note(begun, action, Outcome::Created { zxid: answer[0].0 })
-            }
-            Ok(answer) => {
-                self.report(format!("error {} for {action:?}", answer[0].1));
-                self.note(begun, action, Outcome::Unknown);
-            }
-            Err(Lost) => {
-                self.note(begun, action, Outcome::Unknown);
-                return Err(Lost);
-            }
-        }
+        self.note(register, begun, action, Outcome::Seen { value, stat });
         Ok(())
     }
 }
 
-/// mzxid and version of a Stat.
-fn stat_of(reader: &mut Reader) -> Result<(i64, i32), Short> {
-    reader.long()?;
+fn write_request(register: u32, value: u64, ops: &[Op]) -> Request {
+    let (path, text) = (register_path(register), value.to_string());
+    let data = Some(text.as_bytes());
+    let part = |part: &Op| match *part {
+        Op::SetData { version } => request::set_data(&path, data, version.unwrap_or(-1)),
+        Op::Create => {
+            request::create_as(op::CREATE, &format!("{path}/"), data, &open(), SEQUENTIAL)
+        }
+        Op::Delete { sequence } => request::delete(&child_path(register, sequence), -1),
+    };
+    match ops {
+        [only] => part(only),
+        _ => request::multi(op::MULTI, &ops.iter().map(part).collect::<Vec<_>>()),
+    }
+}
+
+/// Decodes the reply to a write. Returns `None` if it is malformed, has an unexpected error, or has
+/// a Stat with another zxid.
+fn write_outcome(ops: &[Op], zxid: i64, mut error: i32, body: &[u8]) -> Option<Outcome> {
+    let mut reader = Reader::new(body);
+    let (mut stat, mut sequence) = (None, None);
+    for op in ops {
+        if error != 0 {
+            break;
+        }
+        // Each result of a multi has a header of 9 bytes. If the multi failed, all have type -1,
+        // and those before the failed operation have error 0.
+        if ops.len() > 1 && reader.take(9).ok()?.starts_with(&(-1i32).to_be_bytes()) {
+            error = reader.int().ok()?;
+            continue;
+        }
+        match op {
+            Op::SetData { .. } => {
+                stat = Some(stat_of(&mut reader).ok().filter(|stat| stat.mzxid == zxid)?);
+            }
+            Op::Create => {
+                let path = std::str::from_utf8(reader.buffer().ok()??).ok()?;
+                sequence = Some(path.rsplit_once('/')?.1.parse().ok()?);
+            }
+            Op::Delete { .. } => {}
+        }
+    }
+    match error {
+        0 => Some(Outcome::Written { zxid, stat, sequence }),
+        BAD_VERSION | NO_NODE => Some(Outcome::Refused { zxid, error }),
+        _ => None,
+    }
+}
+
+fn stat_of(reader: &mut Reader) -> Result<Stat, Short> {
+    reader.long()?; // czxid
     let mzxid = reader.long()?;
-    reader.take(16)?;
-    let version = reader.int()?;
-    Ok((mzxid, version))
+    reader.take(16)?; // ctime, mtime
+    let (version, cversion) = (reader.int()?, reader.int()?);
+    reader.take(16)?; // aversion, ephemeralOwner, dataLength
+    let num_children = reader.int()?;
+    reader.long()?; // pzxid
+    Ok(Stat { mzxid, version, cversion, num_children })
 }
 
 /// Reads on one member, through its own port and after a sync, everything that the history says
@@ -556,26 +606,18 @@ fn stat_of(reader: &mut Reader) -> Result<(i64, i32), Short> {
 /// All that is missing or wrong, in words.
 pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
     let tree = crate::ensemble::tree_of(address);
-    let mut wrong = Vec::new();
+    let mut wrong = wrong_children(address, &tree, history);
     // Of each register: the last acknowledged write, and what else may be there.
     let mut last: BTreeMap<u32, (i64, u64)> = BTreeMap::new();
     let mut unknown: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();
-    for event in &history.events {
+    for event in history.events.iter().filter(|event| event.action.sets_data()) {
         match (&event.action, &event.outcome) {
-            (Action::Write { register, value, .. }, Outcome::Written { zxid, .. }) => {
-                let entry = last.entry(*register).or_insert((0, 0));
+            (Action::Write { value, .. }, Outcome::Written { zxid, .. }) => {
+                let entry = last.entry(event.register).or_insert((0, 0));
                 *entry = (*entry).max((*zxid, *value));
             }
-            (Action::Write { register, value, .. }, Outcome::Unknown) => {
-                unknown.entry(*register).or_default().insert(*value);
-            }
-            (Action::Create { number }, Outcome::Created { zxid }) => {
-                let path = own_path(event.client, *number);
-                let found = tree.get(&path).map(|bytes| data_and_czxid(bytes));
-                let wanted = (own_value(event.client, *number).into_bytes(), *zxid);
-                if found.as_ref() != Some(&wanted) {
-                    wrong.push(format!("{address}: {path} created with {zxid:#x}: {found:?}"));
-                }
+            (Action::Write { value, .. }, Outcome::Unknown) => {
+                unknown.entry(event.register).or_default().insert(*value);
             }
             _ => {}
         }
@@ -592,7 +634,7 @@ pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
             .ok()
             .flatten()
             .and_then(|data| std::str::from_utf8(data).ok()?.parse::<u64>().ok());
-        let mzxid = stat_of(&mut reader).map_or(-1, |(mzxid, _)| mzxid);
+        let mzxid = stat_of(&mut reader).map_or(-1, |stat| stat.mzxid);
         let (last_zxid, last_value) = last.get(&register).copied().unwrap_or((0, 0));
         let is_last = value == Some(last_value) && (mzxid == last_zxid || last_value == 0);
         let is_unknown = mzxid > last_zxid
@@ -612,6 +654,40 @@ pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
             if czxid.is_none() || (*zxid != 0 && czxid != Some(*zxid)) {
                 wrong.push(format!("{address}: {path} created with {zxid:#x}: {czxid:x?}"));
             }
+        }
+    }
+    wrong
+}
+
+/// Compares the children of the registers with the acknowledged creates and deletes.
+fn wrong_children(address: SocketAddr, tree: &Tree, history: &History) -> Vec<String> {
+    // Data and czxid by path; `None` for a deleted child.
+    let mut expected = BTreeMap::new();
+    let mut maybe_deleted = BTreeSet::new();
+    for event in &history.events {
+        let Action::Write { value, ops } = &event.action else { continue };
+        let path = |sequence: &i32| child_path(event.register, *sequence);
+        for op in ops {
+            match (op, &event.outcome) {
+                (Op::Create, Outcome::Written { zxid, sequence: Some(sequence), .. }) => {
+                    let child = (value.to_string().into_bytes(), *zxid);
+                    expected.entry(path(sequence)).or_insert(Some(child));
+                }
+                (Op::Delete { sequence }, Outcome::Written { .. }) => {
+                    expected.insert(path(sequence), None);
+                }
+                (Op::Delete { sequence }, Outcome::Unknown) => {
+                    maybe_deleted.insert(path(sequence));
+                }
+                _ => {}
+            }
+        }
+    }
+    let mut wrong = Vec::new();
+    for (path, child) in expected {
+        let found = tree.get(&path).map(|bytes| data_and_czxid(bytes));
+        if found != child && (found.is_some() || !maybe_deleted.contains(&path)) {
+            wrong.push(format!("{address}: {path}: expected {child:x?}, found {found:x?}"));
         }
     }
     wrong

@@ -6,8 +6,8 @@
 //! hand-written cases, `random` the generated ones, `directory` the data directories.
 //!
 //! Ensembles mix Java's servers and ours: `ensemble` starts, stops and replaces members,
-//! `chronicle` runs a load and records every reply, `verdict` checks the recorded history, and
-//! `network` cuts links between members.
+//! `chronicle` runs a load and records every reply, `verdict` checks the recorded history with
+//! `porcupine`, and `network` cuts links between members.
 
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ pub mod kdc;
 pub mod load;
 pub mod mask;
 pub mod network;
+pub mod porcupine;
 pub mod random;
 pub mod reload;
 pub mod scripts;

@@ -20,6 +20,7 @@ use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, POLL, Plan, ours, run_case
 use oxkeeper_compat_tests::load::{ReadSession, connect};
 use oxkeeper_compat_tests::subject::{Subject, class_path, four_letter, oxkeeper_program, serves};
 use oxkeeper_compat_tests::tools::{run, short_lived_java};
+use oxkeeper_compat_tests::verdict::{Syncs, find_violations};
 use oxkeeper_compat_tests::wire::{Reader, op, request};
 use oxkeeper_testkit::ChildGuard;
 
@@ -503,8 +504,7 @@ fn restart_under_load(name: &str, scenario: &mut Scenario, load: RecordedLoad) -
         scenario.compare(&[0, 1, 2]);
     }
     let history = load.end();
-    let violations: Vec<String> =
-        history.summaries.iter().flat_map(|summary| summary.violations.clone()).collect();
+    let violations = find_violations(&history, Syncs::AsJava);
     assert!(violations.is_empty(), "{violations:?}");
     for index in [0, 1, 2] {
         let missing = missing_on(scenario.clients[index], &history);
