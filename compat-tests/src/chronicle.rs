@@ -605,8 +605,12 @@ fn stat_of(reader: &mut Reader) -> Result<Stat, Short> {
 /// # Errors
 /// All that is missing or wrong, in words.
 pub fn missing_on(address: SocketAddr, history: &History) -> Vec<String> {
-    let tree = crate::ensemble::tree_of(address);
-    let mut wrong = wrong_children(address, &tree, history);
+    missing_in(address, &crate::ensemble::tree_of(address), history)
+}
+
+/// As [`missing_on`], with a tree that was already read from that member.
+pub fn missing_in(address: SocketAddr, tree: &Tree, history: &History) -> Vec<String> {
+    let mut wrong = wrong_children(address, tree, history);
     // Of each register: the last acknowledged write, and what else may be there.
     let mut last: BTreeMap<u32, (i64, u64)> = BTreeMap::new();
     let mut unknown: BTreeMap<u32, BTreeSet<u64>> = BTreeMap::new();

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::background::BackgroundClient;
-use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_on};
+use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape, missing_in};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, ours, run_cases, tree_of};
 use oxkeeper_compat_tests::load::{connect, header};
@@ -143,8 +143,8 @@ fn exchange_and_back(java: Subject) {
     wrong.extend(kazoo.violations("kazoo"));
     wrong.extend(curator.violations("Curator"));
     for address in ensemble.addresses() {
-        wrong.extend(missing_on(address, &history));
         let tree = tree_of(address);
+        wrong.extend(missing_in(address, &tree, &history));
         let nodes = kazoo.acknowledged.iter().chain(&curator.acknowledged);
         wrong.extend(
             nodes
