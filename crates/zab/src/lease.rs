@@ -16,7 +16,7 @@
 
 use crate::silence::HEARTBEAT_MS;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
@@ -50,6 +50,19 @@ pub fn expiry_ms(timeout_ms: u64) -> u64 {
     answer_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
 }
 
+/// What a server with a stale lease knows about the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Outage {
+    /// They may be serving, so a new client that the lease does not cover is refused.
+    #[default]
+    Unknown,
+    /// A quorum does not hear the leader either. New clients wait, since no server is better off.
+    Shared,
+    /// It hears neither a leader nor a quorum. It refuses all new clients, and closes each
+    /// connection at [`failover_ms`].
+    Isolated,
+}
+
 /// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`]
 /// makes one.
 #[derive(Debug)]
@@ -57,22 +70,22 @@ pub struct Lease {
     base_ms: AtomicU64,
     /// The greatest age that a base had when it was replaced, since the last [`Self::read`].
     lapse_ms: AtomicU64,
-    is_isolated: AtomicBool,
+    outage: AtomicU8,
 }
 
 impl Lease {
     pub(crate) fn new(base_ms: u64) -> Self {
-        Self { base_ms: base_ms.into(), lapse_ms: 0.into(), is_isolated: false.into() }
+        Self { base_ms: base_ms.into(), lapse_ms: 0.into(), outage: 0.into() }
     }
 
-    pub(crate) fn set_isolated(&self, is_isolated: bool) {
-        self.is_isolated.store(is_isolated, Ordering::SeqCst);
+    pub(crate) fn set_outage(&self, outage: Outage) {
+        self.outage.store(outage as u8, Ordering::SeqCst);
     }
 
-    /// Whether the server hears neither a leader nor a quorum. It then refuses new clients, and
-    /// closes each connection at [`failover_ms`].
-    pub fn is_isolated(&self) -> bool {
-        self.is_isolated.load(Ordering::SeqCst)
+    /// Why the lease is not renewed, if it is stale.
+    pub fn outage(&self) -> Outage {
+        [Outage::Unknown, Outage::Shared, Outage::Isolated]
+            [usize::from(self.outage.load(Ordering::SeqCst))]
     }
 
     /// Replaces a base that has become `age_ms` old.

@@ -15,7 +15,7 @@
 mod grants;
 
 use crate::beat::{Beat, Meaning};
-use crate::lease::{Lease, UNLIMITED, Whereabouts};
+use crate::lease::{Lease, Outage, UNLIMITED, Whereabouts};
 use crate::quorum::{Quorum, Sid};
 use crate::silence::HEARTBEAT_MS;
 use grants::Grants;
@@ -254,9 +254,8 @@ impl State {
         had_one
     }
 
-    /// See [`Lease::is_isolated`].
-    pub fn set_isolated(&self, is_isolated: bool) {
-        self.readers.iter().for_each(|lease| lease.set_isolated(is_isolated));
+    pub fn set_outage(&self, outage: Outage) {
+        self.readers.iter().for_each(|lease| lease.set_outage(outage));
     }
 
     fn set_base(&mut self, now_ms: u64, base_ms: u64) {

@@ -687,6 +687,7 @@ impl Cluster {
                     self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
                     self.hosts[host].lifetimes.resumed(session.0, timeout_ms as u64);
                     self.told.resumed(session.0, timeout_ms as u64);
+                    self.note_resumption(host, session);
                 }
                 _ => {}
             }

@@ -414,6 +414,10 @@ impl Core {
 
     /// Drops the requests of a connection that has ended.
     pub(super) fn drop_held(&mut self, connection: ConnId) {
+        // Its client may have resumed the session elsewhere, which this request would undo.
+        self.keeping.session_requests.retain(
+            |request| !matches!(request, Input::ReopenSession { connection: of, .. } if *of == connection),
+        );
         if !self.keeping.held.is_empty()
             && let Some(held) = self.keeping.held.remove(&connection)
         {
@@ -551,9 +555,7 @@ impl Core {
 
     /// Lets clients in that have waited, when everything committed is applied.
     pub(super) fn let_in(&mut self) {
-        if self.keeping.is_on() {
-            self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
-        }
+        self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
     }
 
     /// Holds a request in flight that the last leader has not carried out, and never will.

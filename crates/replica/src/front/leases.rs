@@ -10,7 +10,7 @@ use crate::request::Now;
 use log::warn;
 use oxkeeper_proto::mutant;
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, UNLIMITED};
+use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, Outage, UNLIMITED};
 use std::sync::Arc;
 
 /// How often a lease that is not fresh is read, milliseconds.
@@ -18,7 +18,8 @@ const STALE_INTERVAL_MS: u64 = 10;
 /// How often any other one is read at least, milliseconds. One that is switched on meanwhile is
 /// still fresh then.
 const FRESH_INTERVAL_MS: u64 = 1000;
-/// How long new clients wait for the first lease of a role, milliseconds.
+/// How long new clients wait for the first lease of a role or after a shared outage,
+/// milliseconds.
 const FIRST_LEASE_MS: u64 = 1000;
 
 /// The lease as a front has read it last. Times are milliseconds of the monotonic clock.
@@ -30,8 +31,7 @@ pub(super) struct LeaseView {
     due_ms: u64,
     /// It was not fresh, so connections may be held.
     was_stale: bool,
-    /// See [`Lease::is_isolated`].
-    is_isolated: bool,
+    outage: Outage,
     /// Until then a client that the lease does not cover waits for it. Later it is refused.
     first_until_ms: u64,
 }
@@ -43,7 +43,7 @@ impl Default for LeaseView {
             base_ms: UNLIMITED,
             due_ms: u64::MAX,
             was_stale: false,
-            is_isolated: false,
+            outage: Outage::Unknown,
             first_until_ms: 0,
         }
     }
@@ -77,7 +77,7 @@ impl LeaseView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Admitted,
-    /// The role has just begun, and its first lease is on the way.
+    /// A lease is on the way, or no other server has one either.
     Waits,
     /// The member is out of touch, so the client is better off at another one.
     Refused,
@@ -104,7 +104,7 @@ impl Front {
     }
 
     pub(super) fn admission(&self, now: Now, timeout_ms: i32) -> Admission {
-        if self.lease.is_isolated {
+        if self.lease.outage == Outage::Isolated {
             Admission::Refused
         } else if self.service != Service::Full || self.lease.covers(now, timeout_ms) {
             Admission::Admitted
@@ -132,8 +132,13 @@ impl Front {
             if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
         let age_ms = view.age_ms(now);
         let is_stale = age_ms >= LEAST_ANSWER_MS;
-        let is_isolated = is_stale && view.lease.as_deref().is_some_and(Lease::is_isolated);
-        view.is_isolated = is_isolated;
+        view.outage =
+            view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
+        if view.outage == Outage::Shared {
+            // The renewal follows a round trip after the leader is heard again.
+            view.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
+        }
+        let is_isolated = view.outage == Outage::Isolated;
         view.due_ms = now.mono_ms
             + if is_stale {
                 STALE_INTERVAL_MS

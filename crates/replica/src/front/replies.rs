@@ -241,7 +241,8 @@ impl Front {
             Service::None => true,
             Service::Waiting => false,
             Service::Full => return self.review_marks(outlets),
-            Service::Kept | Service::ReadOnly => return,
+            Service::Kept => return self.close_abandoned(outlets),
+            Service::ReadOnly => return,
         };
         for (slot, connection) in self.connections.iter_mut().enumerate() {
             let is_served =

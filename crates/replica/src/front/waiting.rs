@@ -101,7 +101,19 @@ impl Front {
     /// Returns whether the connection waits for a leader. It then ends when the client closes its
     /// side.
     pub fn is_waiting(&self, slot: u32) -> bool {
-        self.connections[slot as usize].stage == Stage::Waiting
+        let stage = self.connections[slot as usize].stage;
+        stage == Stage::Waiting || (stage == Stage::Opening && self.service == Service::Kept)
+    }
+
+    /// Closes the connections whose clients gave up while the last leader was asked for their
+    /// sessions. Asking the next one would take the sessions from their new connections.
+    pub(super) fn close_abandoned(&mut self, outlets: &mut impl Outlets) {
+        for (connection, slot) in self.connections.iter_mut().zip(0..) {
+            if connection.stage == Stage::Opening && connection.has_left {
+                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                outlets.close(slot);
+            }
+        }
     }
 
     /// Returns the timeout that a client gets for the one that it asks for, milliseconds.

@@ -10,7 +10,7 @@
 //!   each client for as long as that client can still fail over (`silence-keeps-clients`).
 
 use super::{ElectionCause, Peer, State};
-use crate::lease;
+use crate::lease::{self, Outage};
 use crate::silence::HEARTBEAT_MS;
 use log::info;
 use oxkeeper_proto::mutant;
@@ -27,7 +27,7 @@ pub(super) struct Prospects {
     silent_ms: u64,
     /// The last role that served clients has ended during a silent outage.
     has_ended_silently: bool,
-    is_isolated: bool,
+    outage: Outage,
     /// `oxkeeper.keepClientsMs`, unless `syncLimit` applies.
     limit_ms: Option<u64>,
 }
@@ -57,7 +57,7 @@ impl Peer {
 
     /// Whether this server refuses new clients, since it hears neither a leader nor a quorum.
     pub fn is_isolated(&self) -> bool {
-        self.prospects.is_isolated
+        self.prospects.outage == Outage::Isolated
     }
 
     fn isolation_limit_ms(&self) -> u64 {
@@ -141,7 +141,13 @@ impl Peer {
         if is_silent {
             self.prospects.silent_ms = now_ms;
         }
-        self.set_isolated(now_ms, is_silent && !has_prospect);
+        let shared_ms = || self.shared.vitals.lock().quorum_reached_ms(now_ms, true);
+        let outage = match is_silent {
+            true if !has_prospect => Outage::Isolated,
+            true if now_ms < shared_ms() + 3 * HEARTBEAT_MS => Outage::Shared,
+            _ => Outage::Unknown,
+        };
+        self.set_outage(now_ms, outage);
         // A voter on ZooKeeper logs each probe, so there are none unless all took leases, and none
         // for long.
         let is_recent = self.was_leased()
@@ -154,9 +160,10 @@ impl Peer {
         self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
     }
 
-    fn set_isolated(&mut self, now_ms: u64, is_isolated: bool) {
-        if std::mem::replace(&mut self.prospects.is_isolated, is_isolated) != is_isolated {
-            self.shared.vitals.lock().set_isolated(is_isolated);
+    fn set_outage(&mut self, now_ms: u64, outage: Outage) {
+        let is_isolated = outage == Outage::Isolated;
+        if std::mem::replace(&mut self.prospects.outage, outage) != outage {
+            self.shared.vitals.lock().set_outage(outage);
             if is_isolated {
                 info!(
                     "Neither a leader nor a quorum is reachable; refusing new clients, and \

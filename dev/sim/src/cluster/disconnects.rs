@@ -4,6 +4,7 @@
 //! marks its sockets as soon as there is a reason. The limits here are those of the manual.
 
 use super::*;
+use oxkeeper_proto::SessionId;
 use oxkeeper_zab::ElectionCause;
 
 /// A server whose links were reset waits this long for a leader.
@@ -59,9 +60,11 @@ impl Cluster {
             Event::Truncated(to) => *to < member.tree().last_zxid(),
             _ => false,
         };
+        let leaderless_ms =
+            if member.is_serving { 0 } else { now_ms.saturating_sub(peer.confirmed_ms()) };
         let is_rejoining = !was_serving && peer.is_serving();
         let of_server = [
-            (age_ms >= sync_limit_ms, "no leader for syncLimit"),
+            (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
@@ -72,7 +75,7 @@ impl Cluster {
         for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
             let client = &self.clients[socket.client];
             // A client that still waits for its session has a new start when it gets one.
-            if member.is_waiting(socket.front, socket.slot) {
+            if !member.keeps_clients && member.is_waiting(socket.front, socket.slot) {
                 continue;
             }
             let Excuse { reason, failed_leaders } = &mut socket.excuse;
@@ -98,6 +101,19 @@ impl Cluster {
     pub(super) fn note_stale_socket(&mut self, client: usize) {
         for socket in self.sockets.iter_mut().filter(|socket| socket.client == client) {
             socket.excuse.reason.get_or_insert("its session has moved");
+        }
+    }
+
+    /// Does the same when a server asks for a session for such a connection.
+    pub(super) fn note_resumption(&mut self, host: usize, session: SessionId) {
+        let Some(index) = self.clients.iter().position(|it| it.session == session) else { return };
+        let sockets =
+            self.sockets.iter().filter(|it| (it.client, it.host) == (index, host)).count();
+        if self.at[index] != host
+            || sockets > 1
+            || !matches!(self.clients[index].line, Line::Asking { .. })
+        {
+            self.note_stale_socket(index);
         }
     }
 

@@ -8,16 +8,24 @@ use super::quiet_time::Disturbed;
 use super::*;
 
 /// The mean number of steps between two measurements.
-const STEPS_BETWEEN: u64 = 2500;
+const STEPS_BETWEEN: u64 = 500;
 const INTERVAL_MS: u64 = 40;
 /// The time for elections, including one whose winner cannot be reached.
 const ELECTIONS_MS: u64 = 5000;
+/// A disk that stalls for longer is not healthy.
+const SLOW_DISK_MS: u64 = 3000;
 
 impl Cluster {
     /// Now and then measures the recovery from the fault that has just occurred.
     pub(super) fn sample_recovery(&mut self, chance: &mut Random) {
         let steps = self.report.steps - std::mem::replace(&mut self.fault_step, self.report.steps);
-        if chance.below(STEPS_BETWEEN) >= steps as u64 || !self.has_connected_quorum() {
+        // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
+        // cause one election after the other under load.
+        let is_measurable = self.oracle_favours.is_none() && self.options.last_counter == u32::MAX;
+        if !is_measurable
+            || chance.below(STEPS_BETWEEN) >= steps as u64
+            || !self.has_connected_quorum()
+        {
             return;
         }
         // As in ZooKeeper, a link that stalls in its handshake is noticed only after initLimit.
@@ -111,6 +119,7 @@ impl Cluster {
             has_bad_files
                 || host.is_stranger
                 || host.is_full
+                || host.slow_until_ms > self.now.mono_ms + SLOW_DISK_MS
                 || host.reload.is_some()
                 || host.member.as_ref().is_some_and(is_unsettled)
         };

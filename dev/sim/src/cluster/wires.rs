@@ -394,6 +394,9 @@ impl Cluster {
         let awake_ms = self.awake_ms(host);
         for (session, timeout_ms) in decode_touched(packet.data.as_ref()) {
             self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms as u64);
+            if let (PacketKind::REVALIDATE, Some(link)) = (packet.kind, self.links.get(&id)) {
+                self.note_resumption(link.learner.0, session);
+            }
         }
         if names_sessions(packet)
             && let Some(signs) = self.links.get_mut(&id).and_then(|link| link.signs.pop_front())
