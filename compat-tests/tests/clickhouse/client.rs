@@ -117,7 +117,7 @@ impl Client {
             };
             let mut reader = Reader::new(&frame);
             let text = self.read(code, &mut reader).expect("a whole reply");
-            assert_eq!(reader.rest, [], "bytes behind {text:?}");
+            assert_eq!(reader.rest, b"", "bytes behind {text:?}");
             if text.is_some() {
                 return text;
             }

@@ -375,8 +375,10 @@ impl Cluster {
             let now_ms = self.now.mono_ms;
             match self.clients[index].line {
                 Line::Down => {
+                    let runs =
+                        |host: &Host| host.member.is_some() && host.paused_until_ms <= now_ms;
                     if let Some(host) =
-                        self.clients[index].wanted.filter(|host| self.hosts[*host].member.is_some())
+                        self.clients[index].wanted.filter(|host| runs(&self.hosts[*host]))
                     {
                         self.client_step(index, host);
                         self.process_outputs(host);

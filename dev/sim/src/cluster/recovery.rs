@@ -12,8 +12,6 @@ const STEPS_BETWEEN: u64 = 500;
 const INTERVAL_MS: u64 = 40;
 /// The time for elections, including one whose winner cannot be reached.
 const ELECTIONS_MS: u64 = 5000;
-/// A disk that stalls for longer is not healthy.
-const SLOW_DISK_MS: u64 = 3000;
 
 impl Cluster {
     /// Now and then measures the recovery from the fault that has just occurred.
@@ -119,7 +117,6 @@ impl Cluster {
             has_bad_files
                 || host.is_stranger
                 || host.is_full
-                || host.slow_until_ms > self.now.mono_ms + SLOW_DISK_MS
                 || host.reload.is_some()
                 || host.member.as_ref().is_some_and(is_unsettled)
         };
