@@ -10,8 +10,11 @@ use std::collections::BTreeMap;
 
 /// How long a failure is remembered, milliseconds.
 const REMEMBER_MS: u64 = 60_000;
-/// For how long from the start of an election the votes are ignored, milliseconds.
-const AVOID_MS: u64 = 1000;
+/// For how long from the start of an election the votes for the last such server are ignored,
+/// milliseconds.
+const AVOID_MS: u64 = 1200;
+/// The same for earlier ones. They may have been repaired, and be needed to replace the last one.
+const AVOID_EARLIER_MS: u64 = 400;
 /// The first timeout for a TCP connection to a leader, milliseconds. It allows for one lost SYN.
 const CONNECT_TIMEOUT_MS: u64 = 2000;
 
@@ -21,7 +24,9 @@ pub(crate) struct Unreachable {
     failed_ms: BTreeMap<Sid, u64>,
     /// The number of failures since this server last served.
     failures: u32,
-    avoid_until_ms: Option<u64>,
+    /// When the election began, and how long it has taken so far.
+    began_ms: u64,
+    elapsed_ms: u64,
 }
 
 impl Unreachable {
@@ -46,19 +51,22 @@ impl Unreachable {
 
     pub(super) fn begin_election(&mut self, now_ms: u64) {
         self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + REMEMBER_MS);
-        self.avoid_until_ms = Some(now_ms + AVOID_MS);
+        (self.began_ms, self.elapsed_ms) = (now_ms, 0);
     }
 
     pub(super) fn advance(&mut self, now_ms: u64) {
-        self.avoid_until_ms.take_if(|until_ms| now_ms >= *until_ms);
+        self.elapsed_ms = now_ms.saturating_sub(self.began_ms);
     }
 
     pub(super) fn is_avoided(&self, sid: Sid) -> bool {
-        self.avoid_until_ms.is_some() && self.failed_ms.contains_key(&sid)
+        self.failed_ms.get(&sid).is_some_and(|at_ms| {
+            let is_last = self.failed_ms.values().all(|other_ms| other_ms <= at_ms);
+            self.elapsed_ms < if is_last { AVOID_MS } else { AVOID_EARLIER_MS }
+        })
     }
 
     /// Returns whether a server was avoided, and nobody else has been elected in that time.
     pub(super) fn is_due_for_retry(&self, sid: Sid) -> bool {
-        self.avoid_until_ms.is_none() && self.failed_ms.contains_key(&sid)
+        !self.is_avoided(sid) && self.failed_ms.contains_key(&sid)
     }
 }

@@ -87,21 +87,26 @@ impl Cluster {
         self.await_commits(pause_ms + SILENCE_BOUND_MS, INTERVAL_MS, "pauses and a death").map(drop)
     }
 
-    /// Blocks the quorum port of the leader, whose election port still works.
+    /// Blocks the quorum port of one leader after the other. Their election ports still work.
     pub(super) fn observe_blocked_port(
         &mut self,
-        leader: usize,
+        mut leader: usize,
         chance: &mut Random,
     ) -> Result<(), Disturbed> {
         self.seat_holders(chance)?;
         self.clients.iter_mut().for_each(|client| client.is_done = false);
-        self.set_port_blocked(leader, true);
-        let mut bound_ms = CONNECT_TIMEOUT_MS + SILENCE_BOUND_MS;
-        match chance.one_in(2) {
-            true => self.reset_links(|link| link.leader.0 == leader),
-            false => bound_ms += self.sync_limit_ms(),
+        for _ in 0..2 {
+            self.set_port_blocked(leader, true);
+            let mut bound_ms = CONNECT_TIMEOUT_MS + SILENCE_BOUND_MS;
+            match chance.one_in(2) {
+                true => self.reset_links(|link| link.leader.0 == leader),
+                false => bound_ms += self.sync_limit_ms(),
+            }
+            let next = self.await_commits(bound_ms, 2 * INTERVAL_MS, "a blocked quorum port")?;
+            self.set_port_blocked(std::mem::replace(&mut leader, next), false);
+            self.work_for(SILENCE_BOUND_MS, COARSE_INTERVAL_MS)?;
         }
-        self.await_commits(bound_ms, 2 * INTERVAL_MS, "a blocked quorum port").map(drop)
+        Ok(())
     }
 
     /// Transfers the leadership in quick succession under load, while one follower is down,
