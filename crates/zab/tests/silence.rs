@@ -4,7 +4,7 @@
 use bytes::Bytes;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
-use oxkeeper_zab::packet::Heartbeat;
+use oxkeeper_zab::packet::{Heartbeat, LearnerInfo};
 use oxkeeper_zab::{
     ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
     Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid, encode_notification,
@@ -35,6 +35,8 @@ struct World {
     /// The member that says as little as Java's.
     java: Option<usize>,
     dies_when_named: bool,
+    /// The member that takes no probes, like Oxkeeper 0.2.0.
+    old: Option<usize>,
 }
 
 impl World {
@@ -63,6 +65,7 @@ impl World {
             inputs: Default::default(),
             java,
             dies_when_named: false,
+            old: None,
         };
         world.run(3000);
         assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
@@ -149,6 +152,10 @@ impl World {
                 let Some((to, link)) = self.links.get(&(at, link)).copied() else { return };
                 if self.java == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
                     packet.data = packet.data.map(|data| data.slice(..20));
+                }
+                if self.old == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
+                    let info = LearnerInfo::decode(packet.data.as_deref());
+                    packet.data = Some(LearnerInfo { takes_probes: false, ..info }.encode());
                 }
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =
@@ -317,6 +324,8 @@ fn an_unreachable_winner_is_replaced_even_if_its_vote_is_needed() {
 #[test]
 fn an_unreachable_server_with_the_only_full_history_is_tried_again() {
     let mut world = World::new(None);
+    world.propose(2);
+    world.run(INTERVAL_MS);
     world.asleep.insert(0);
     world.muted.insert((2, 1));
     world.propose(2);
@@ -358,6 +367,21 @@ fn pauses_raise_the_silence_timeout_until_a_calm_minute_has_passed() {
 }
 
 #[test]
+fn a_follower_that_cannot_be_checked_is_the_second_choice() {
+    for (blocked, successor) in [(None, 0), (Some(0), 1)] {
+        let mut world = World::new(None);
+        world.old = Some(1);
+        world.reset_links();
+        world.run(1000);
+        world.blocked.extend(blocked);
+        world.peers[2]
+            .handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
+        world.run(500);
+        assert_eq!(world.roles()[successor], Role::Leading, "{blocked:?}");
+    }
+}
+
+#[test]
 fn a_leader_stays_if_no_follower_can_take_over() {
     let mut world = World::new(None);
     world.blocked.insert(0);
@@ -365,7 +389,7 @@ fn a_leader_stays_if_no_follower_can_take_over() {
     world.peers[2].handle(world.now_ms, Input::HandOver { departure: Departure::Follow, to: None });
     world.run(500);
     assert!(world.listens[0] && !world.peers[2].is_draining(), "writes continue");
-    world.run(1000);
+    world.run(1500);
     assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
     assert_eq!((world.listens, world.peers[2].is_handing_over()), ([false, false, true], false));
 }

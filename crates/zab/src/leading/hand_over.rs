@@ -17,7 +17,12 @@ use crate::shared::{HANDED_OVER, Reason, Shared};
 use log::{info, warn};
 use oxkeeper_proto::mutant;
 
-/// How long a leader looks for a successor, and then waits for its last commits, milliseconds.
+/// How long a leader looks for a successor, milliseconds. A server's second address is tried after
+/// one second.
+const SURVEY_MS: u64 = 1500;
+/// Servers before 0.3.0 cannot be checked. They are trusted only when so little of that is left.
+const TRUST_MS: u64 = 1200;
+/// How long it then waits for its last commits, milliseconds.
 const LIMIT_MS: u64 = 1000;
 /// The round trips of a survey with TLS and SASL, which add to its limit.
 const SURVEY_ROUND_TRIPS: u64 = 8;
@@ -43,6 +48,8 @@ pub(super) struct HandOver {
     /// The end of the step, milliseconds.
     deadline_ms: u64,
     survey: Survey,
+    /// Servers that cannot be checked count as reachable, and as reaching all others.
+    trusts: bool,
 }
 
 impl HandOver {
@@ -94,10 +101,16 @@ impl Leading {
         }
         info!("Handing over: {} proposals are not committed yet", shared.history.outstanding());
         let round_trip_ms = shared.vitals.lock().round_trip_ms().min(LIMIT_MS / 2);
-        let deadline_ms = now_ms + LIMIT_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
+        let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
-        self.hand_over =
-            Some(Box::new(HandOver { departure, to, step: Step::Surveying, deadline_ms, survey }));
+        self.hand_over = Some(Box::new(HandOver {
+            departure,
+            to,
+            step: Step::Surveying,
+            deadline_ms,
+            survey,
+            trusts: false,
+        }));
     }
 
     /// Takes the answer of a follower to a probe.
@@ -158,8 +171,10 @@ impl Leading {
         let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
         let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
         it.survey.ask(now_ms, shared, &voters, &candidates);
+        it.trusts |= it.step == Step::Surveying && now_ms + TRUST_MS >= it.deadline_ms;
+        let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.takes_probes);
         let fit: Vec<_> =
-            self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l)).collect();
+            self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l, trusts)).collect();
         let is_stop = it.departure == Departure::Stop;
         let is_hopeless =
             now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
@@ -201,9 +216,17 @@ impl Leading {
 
     /// Returns whether a candidate is not stopping, and a quorum would follow it and can reach it
     /// (`successor-is-fit`).
-    fn is_fit(&self, shared: &Shared, hand_over: &HandOver, candidate: &Learner) -> bool {
+    fn is_fit(
+        &self,
+        shared: &Shared,
+        hand_over: &HandOver,
+        candidate: &Learner,
+        trusts: bool,
+    ) -> bool {
         let has_reached = |sid| hand_over.survey.has_reached(sid, candidate);
-        let follows = |l: &Learner| understands(l) && (!l.takes_probes || has_reached(l.sid));
+        let follows = |l: &Learner| {
+            understands(l) && if l.takes_probes { has_reached(l.sid) } else { trusts }
+        };
         follows(candidate)
             && shared.is_quorum(|sid| match sid == shared.me() {
                 true => hand_over.departure == Departure::Follow && has_reached(sid),

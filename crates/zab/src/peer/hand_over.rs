@@ -5,8 +5,8 @@ use crate::quorum::Sid;
 use log::info;
 
 /// How long a named successor waits until a quorum has connected, milliseconds. Then there is an
-/// election after all.
-pub(super) const PATIENCE_MS: u64 = 1000;
+/// election after all. A follower tries the successor's second address after one second.
+pub(super) const PATIENCE_MS: u64 = 1500;
 
 impl Peer {
     /// Whether this leader is about to name its successor, or has done so. Requests that need a
