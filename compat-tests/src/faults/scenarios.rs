@@ -135,6 +135,17 @@ const SEQUENCES: &[(&str, &[Step])] = &[
     ("recurring-pause-leader-5s", &[recurring(Pause, CurrentLeader, 5000, 12_000, 4)]),
     ("recurring-silence-all-1s", &[recurring(Silence, All, 1000, 5000, 6)]),
     ("recurring-silence-follower-3s", &[recurring(Silence, Follower, 3000, 9000, 4)]),
+    (
+        "long-pauses-then-offline-leader",
+        &[
+            recurring(Pause, CurrentLeader, 8000, 12_000, 2),
+            once(Offline, CurrentLeader, PERMANENT),
+        ],
+    ),
+    (
+        "silence-then-offline-leader",
+        &[once(Silence, All, 5000), once(Offline, CurrentLeader, PERMANENT)],
+    ),
     ("pauses-then-kill-leader", &[THREE_PAUSES, once(Kill, CurrentLeader, PERMANENT)]),
     ("pauses-then-offline-leader", &[THREE_PAUSES, once(Offline, CurrentLeader, PERMANENT)]),
     (

@@ -171,6 +171,8 @@ pub enum Mutant {
     TransferDropsClients,
     /// A connection whose session has moved writes again under the next leader.
     MoveForgotten,
+    /// Followers that reach each other first after an outage leave a healthy leader.
+    OutageDeposesLeader,
 }
 
 impl Mutant {
@@ -264,6 +266,7 @@ impl Mutant {
         (Self::StandstillCounts, "silence-while-awake"),
         (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
         (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),
+        (Self::OutageDeposesLeader, "outage-elects-nobody"),
     ];
 }
 

@@ -246,6 +246,11 @@ impl Election {
         self.decide_early();
     }
 
+    /// Returns whether the connection with a server has ended.
+    pub(crate) fn is_gone(&self, sid: Sid) -> bool {
+        self.gone.contains(&sid)
+    }
+
     /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With
     /// `true` one vote is enough; with `false` a server follows a leader that nobody else follows.
     pub fn set_oracle(&mut self, says: Option<bool>) {

@@ -264,6 +264,7 @@ impl Peer {
                 }
             }
             (Input::ElectionLink { peer, is_up }, Some(election)) => {
+                self.pauses.note_offline(peer);
                 election.set_gone(peer, !is_up)
             }
             _ => {}

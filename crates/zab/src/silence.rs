@@ -11,6 +11,9 @@ const STANDSTILL_MS: u64 = 250;
 const CALM_MS: u64 = 60_000;
 /// How far the silence timeout exceeds an observed pause, milliseconds.
 const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
+/// A longer pause is tolerated only once it has recurred, milliseconds. Clients with the usual
+/// minimum timeout of 4 s may give up their sessions while they wait for that long.
+const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 
 /// Since when this process has run without a standstill. What came in during one is still unread,
 /// so it is no silence of others.
@@ -50,38 +53,60 @@ impl Awake {
 /// pauses would keep the sessions of dead clients, and their locks, alive indefinitely.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderPauses {
-    /// The last leader that was left for its silence, and when it was last heard.
-    suspect: Option<(Sid, u64)>,
-    /// The longest pause since the last reset.
+    suspect: Option<Suspect>,
+    /// The longest pause since the last reset, and the longest one that broke the connection.
     longest_ms: u64,
+    longest_offline_ms: u64,
     /// When the last pause was observed.
     observed_ms: Option<u64>,
     /// How long after that the timeout is reset.
     calm_ms: u64,
 }
 
+/// The last leader that was left for its silence.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suspect {
+    pub leader: Sid,
+    /// When it was last heard.
+    pub heard_ms: u64,
+    /// Its election connection has broken. The kernel of a paused process keeps that open, so a
+    /// host that goes offline need not be awaited for as long as earlier process pauses took.
+    pub is_offline: bool,
+}
+
 impl LeaderPauses {
-    /// Notes that this server leaves a leader that has been silent since `heard_ms`.
-    pub fn suspect(&mut self, leader: Sid, heard_ms: u64) {
-        self.suspect = Some((leader, heard_ms));
+    pub fn suspect(&mut self, suspect: Suspect) {
+        self.suspect = Some(suspect);
     }
 
-    /// Notes a vote of a server. Returns the length of its silence if it is the suspect.
-    pub fn hear(&mut self, now_ms: u64, from: Sid) -> Option<u64> {
-        let (_, heard_ms) = self.suspect.take_if(|(suspect, _)| *suspect == from)?;
-        Some(now_ms.saturating_sub(heard_ms))
+    /// Notes that the election connection with a server has broken or was replaced.
+    pub fn note_offline(&mut self, sid: Sid) {
+        self.suspect.iter_mut().for_each(|suspect| suspect.is_offline |= suspect.leader == sid);
     }
 
-    /// Raises the timeout above a pause that has just ended.
-    pub fn learn(&mut self, now_ms: u64, pause_ms: u64, max_session_ms: u64) {
+    /// Notes a vote of a server. Returns the suspect if it is that server.
+    pub fn hear(&mut self, from: Sid) -> Option<Suspect> {
+        self.suspect.take_if(|suspect| suspect.leader == from)
+    }
+
+    /// Raises the timeout above the pause of a suspect, which has just ended.
+    pub fn learn(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
+        // Pauses that are more than a minute apart can still keep the longest sessions alive.
+        // Only then does the timeout stay raised for longer, so that it covers the next one.
+        let interval_ms = self.observed_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
+        let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
+        let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();
         if !self.is_raised(now_ms) {
-            // Pauses that are more than a minute apart can still keep the longest sessions alive.
-            // Only then does the timeout stay raised for longer, so that it covers the next one.
-            let interval_ms = self.observed_ms.map(|at_ms| now_ms - at_ms);
-            let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
-            (self.longest_ms, self.calm_ms) = (0, starving_ms.map_or(CALM_MS, |ms| 2 * ms));
+            *self = Self { calm_ms: starving_ms.map_or(CALM_MS, |ms| 2 * ms), ..Self::default() };
         }
-        (self.longest_ms, self.observed_ms) = (self.longest_ms.max(pause_ms), Some(now_ms));
+        self.observed_ms = Some(now_ms);
+        let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
+        if is_recurring || pause_ms <= MAX_HARMLESS_PAUSE_MS {
+            self.longest_ms = self.longest_ms.max(pause_ms);
+            if suspect.is_offline {
+                self.longest_offline_ms = self.longest_offline_ms.max(pause_ms);
+            }
+        }
     }
 
     /// Notes a pause that a raised timeout tolerates. It postpones the reset.
@@ -96,9 +121,10 @@ impl LeaderPauses {
     }
 
     /// Returns the lower bound for the silence timeout, or 0.
-    pub fn min_timeout_ms(&self, now_ms: u64) -> u64 {
-        let is_raised = self.is_raised(now_ms) && !mutant!(TimeoutNeverGrows);
-        if is_raised { self.longest_ms + PAUSE_MARGIN_MS } else { 0 }
+    pub fn min_timeout_ms(&self, now_ms: u64, is_offline: bool) -> u64 {
+        let pause_ms = if is_offline { self.longest_offline_ms } else { self.longest_ms };
+        let is_raised = pause_ms > 0 && self.is_raised(now_ms) && !mutant!(TimeoutNeverGrows);
+        if is_raised { pause_ms + PAUSE_MARGIN_MS } else { 0 }
     }
 }
 
@@ -121,6 +147,10 @@ mod tests {
         assert_eq!(awake.silence_ms(1900, 1801), 0, "another thread may have read a later time");
     }
 
+    fn paused_since(heard_ms: u64) -> Suspect {
+        Suspect { leader: Sid(1), heard_ms, is_offline: false }
+    }
+
     /// Each row: the pauses, as the second of their end and their length in milliseconds; the
     /// longest session timeout and the time of the question in seconds; the timeout.
     #[test]
@@ -129,6 +159,8 @@ mod tests {
             (&[][..], 40, 5, 0),
             (&[(10, 2000)], 40, 69, 2300),
             (&[(10, 2000)], 120, 70, 0),
+            (&[(10, 8000)], 40, 11, 0),
+            (&[(10, 8000), (30, 8000)], 40, 31, 8300),
             (&[(10, 2000), (20, 5000), (30, 1000)], 40, 89, 5300),
             (&[(10, 5000), (80, 1000)], 40, 81, 1300),
             (&[(10, 2000), (80, 2000)], 40, 150, 0),
@@ -137,19 +169,41 @@ mod tests {
         ] {
             let mut pauses = LeaderPauses::default();
             for (second, pause_ms) in observed {
-                pauses.learn(second * 1000, *pause_ms, max_session_s * 1000);
+                pauses.learn(
+                    second * 1000,
+                    paused_since(second * 1000 - pause_ms),
+                    max_session_s * 1000,
+                );
             }
-            assert_eq!(pauses.min_timeout_ms(at_s * 1000), timeout_ms, "{observed:?} at {at_s}");
+            assert_eq!(
+                pauses.min_timeout_ms(at_s * 1000, false),
+                timeout_ms,
+                "{observed:?} at {at_s}"
+            );
+        }
+    }
+
+    #[test]
+    fn process_pauses_do_not_delay_the_failover_from_a_dead_host() {
+        for (broken, timeout_ms) in [(Sid(2), 0), (Sid(1), 3300)] {
+            let mut pauses = LeaderPauses::default();
+            pauses.suspect(paused_since(0));
+            pauses.note_offline(broken);
+            let suspect = pauses.hear(Sid(1)).unwrap();
+            pauses.learn(3000, suspect, 40_000);
+            let timeouts_ms =
+                [false, true].map(|is_offline| pauses.min_timeout_ms(4000, is_offline));
+            assert_eq!(timeouts_ms, [3300, timeout_ms]);
         }
     }
 
     #[test]
     fn a_tolerated_pause_postpones_the_reset_but_does_not_undo_it() {
         let mut pauses = LeaderPauses::default();
-        pauses.learn(0, 2000, 40_000);
+        pauses.learn(2000, paused_since(0), 40_000);
         pauses.tolerate(50_000);
-        assert_eq!(pauses.min_timeout_ms(109_000), 2300);
+        assert_eq!(pauses.min_timeout_ms(109_000, false), 2300);
         pauses.tolerate(110_000);
-        assert_eq!(pauses.min_timeout_ms(110_000), 0);
+        assert_eq!(pauses.min_timeout_ms(110_000, false), 0);
     }
 }

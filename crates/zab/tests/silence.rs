@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oxkeeper_proto::mutant::{self, Mutant};
 use oxkeeper_zab::packet::{Heartbeat, LearnerInfo};
 use oxkeeper_zab::{
-    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
+    Beat, ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
     Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid, encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -88,6 +88,7 @@ impl World {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms {
             self.now_ms += INTERVAL_MS;
+            self.beat();
             self.exchange();
             for at in 0..3 {
                 if !self.asleep.contains(&at)
@@ -97,6 +98,21 @@ impl World {
                 }
             }
             self.exchange();
+        }
+    }
+
+    /// Exchanges the heartbeats and probes of the election connections.
+    fn beat(&self) {
+        let deliver = |from: usize, beat: Beat| {
+            let to = beat.to().0 as usize - 1;
+            let arrives = !self.is_muted(from, to) && !self.asleep.contains(&to);
+            let sender = Sid(from as i64 + 1);
+            Some((to, arrives.then(|| self.peers[to].vitals().hear(self.now_ms, sender, beat))??))
+        };
+        for at in (0..3).filter(|at| !self.asleep.contains(at)) {
+            for beat in self.peers[at].vitals().tick(self.now_ms) {
+                deliver(at, beat).and_then(|(from, answer)| deliver(from, answer));
+            }
         }
     }
 
@@ -261,6 +277,8 @@ fn one_bad_link_or_a_short_pause_elects_nobody() {
 fn a_standstill_of_all_members_elects_nobody() {
     let mut world = World::new(None);
     world.now_ms += 10_000;
+    (0..3).for_each(|at| world.peers[at].handle(world.now_ms, Input::Tick));
+    world.exchange();
     world.run(3000);
     assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
     assert_eq!(world.found_after(ElectionCause::Silence), [0; 3]);
@@ -269,10 +287,11 @@ fn a_standstill_of_all_members_elects_nobody() {
 #[test]
 #[cfg(debug_assertions)]
 fn each_mutant_of_timers_is_found() {
-    let tests: [fn(); 3] = [
+    let tests: [fn(); 4] = [
         a_standstill_of_all_members_elects_nobody,
         an_elected_leader_gives_up_when_its_voters_have_left,
         a_learner_leaves_a_leader_that_has_given_up,
+        the_leader_may_be_heard_last_after_an_outage,
     ];
     assert_eq!(tests.len(), Mutant::OF_TIMERS.len());
     for ((bug, _), test) in Mutant::OF_TIMERS.iter().zip(tests) {
@@ -347,6 +366,20 @@ fn a_leader_outlasts_an_outage_in_which_nobody_can_be_elected() {
     assert!(world.peers.iter().all(|peer| peer.is_serving() && peer.is_isolated()));
     world.run(u64::from(SYNC_LIMIT) * TICK_MS - 4800);
     assert_eq!(world.roles(), [Role::Looking; 3], "but not beyond syncLimit");
+}
+
+#[test]
+fn the_leader_may_be_heard_last_after_an_outage() {
+    for (later_ms, leader) in [(1000, 2), (2500, 1)] {
+        let mut world = World::new(None);
+        world.muted.extend((0..3).flat_map(|a| (0..3).map(move |b| (a, b))));
+        world.run(3000);
+        world.muted.retain(|(a, b)| *a == 2 || *b == 2);
+        world.run(later_ms);
+        world.muted.clear();
+        world.run(1000);
+        assert_eq!(world.roles()[leader], Role::Leading, "{later_ms}");
+    }
 }
 
 #[test]

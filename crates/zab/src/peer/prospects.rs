@@ -135,8 +135,11 @@ impl Peer {
             false => now_ms,
         };
         self.prospects.prospect_ms = self.prospects.prospect_ms.max(prospect_ms);
-        let has_prospect =
-            self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms) < WITHOUT_PROSPECT_MS;
+        let unanswered_ms = self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms);
+        if is_out_of_touch {
+            self.note_unanswered(now_ms, unanswered_ms);
+        }
+        let has_prospect = unanswered_ms < WITHOUT_PROSPECT_MS;
         let is_silent = is_out_of_touch || self.is_in_silent_outage(now_ms);
         if is_silent {
             self.prospects.silent_ms = now_ms;

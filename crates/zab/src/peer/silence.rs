@@ -12,13 +12,17 @@ use super::{Peer, State};
 use crate::notification::{Doubt, Notification};
 use crate::quorum::Sid;
 use crate::shared::{LEADER_SILENT, NO_ANSWER};
-use crate::silence::HEARTBEAT_MS;
+use crate::silence::{HEARTBEAT_MS, Suspect};
 use log::info;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
 /// How long the agreement of a voter counts, milliseconds. It is repeated as long as it holds.
 const VALID_MS: u64 = 3 * HEARTBEAT_MS;
+
+/// After an outage, the connection to the leader may recover this much later than the others,
+/// milliseconds. Connections are retried every second.
+const MAX_RECONNECT_MS: u64 = 1500;
 
 /// What others say about the present leader.
 #[derive(Default)]
@@ -27,6 +31,8 @@ pub(super) struct Doubts {
     agreed: BTreeMap<Sid, u64>,
     /// When the voters were asked last, milliseconds.
     asked_ms: Option<u64>,
+    /// The leader is not doubted before this time, since the network was down.
+    excused_until_ms: u64,
 }
 
 impl Doubts {
@@ -57,9 +63,26 @@ impl Peer {
         }
     }
 
-    /// Returns whether a learner's leader has been silent for less time than recent pauses took.
+    /// Returns whether the silence of a learner's leader is explained by a network outage, or is
+    /// shorter than recent pauses.
     fn is_pause_tolerated(&self, now_ms: u64) -> bool {
-        self.leader_silence_ms(now_ms).is_some_and(|ms| ms < self.pauses.min_timeout_ms(now_ms))
+        let tolerated_ms = self.pauses.min_timeout_ms(now_ms, self.is_leader_offline());
+        let is_excused = now_ms < self.doubts.excused_until_ms && !mutant!(OutageDeposesLeader);
+        self.leader_silence_ms(now_ms).is_some_and(|ms| is_excused || ms < tolerated_ms)
+    }
+
+    fn is_leader_offline(&self) -> bool {
+        self.election.as_ref().zip(self.leader()).is_some_and(|(it, leader)| it.is_gone(leader))
+    }
+
+    /// Notes for how long no quorum has answered the probes of this server.
+    ///
+    /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
+    /// they reach the leader. An election would then restart all session timeouts for nothing.
+    pub(super) fn note_unanswered(&mut self, now_ms: u64, unanswered_ms: u64) {
+        if unanswered_ms >= VALID_MS + 2 * self.shared.vitals.lock().round_trip_ms() {
+            self.doubts.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
+        }
     }
 
     /// Ends a role that is out of touch if the voters agree, and asks them otherwise. To be called
@@ -83,7 +106,8 @@ impl Peer {
         {
             // The others wait for this agreement.
             self.send_doubts(leader, Doubt { epoch, is_question: false });
-            self.pauses.suspect(leader, now_ms - self.leader_silence_ms(now_ms).unwrap_or(0));
+            let heard_ms = now_ms - self.leader_silence_ms(now_ms).unwrap_or(0);
+            self.pauses.suspect(Suspect { leader, heard_ms, is_offline: self.is_leader_offline() });
             self.leave(now_ms, LEADER_SILENT);
             return self.election.iter_mut().for_each(|election| election.set_silent(leader));
         }
@@ -103,16 +127,18 @@ impl Peer {
 
     /// Raises the silence timeout if a vote shows that a replaced leader is alive.
     pub(super) fn learn_pause(&mut self, now_ms: u64, from: Sid, vote: &Notification) {
-        let Some(pause_ms) = self.pauses.hear(now_ms, from) else { return };
+        let Some(suspect) = self.pauses.hear(from) else { return };
+        let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
         // A process that votes in its first round was restarted. A pause beyond syncLimit ends the
         // role whatever the silence timeout is, so a higher one would only delay the failover.
         if vote.election_epoch > 1 && pause_ms < self.sync_limit_ms() {
             let max_session_ms = self.shared.options.max_session_ms + self.sync_limit_ms();
-            self.pauses.learn(now_ms, pause_ms, max_session_ms);
+            self.pauses.learn(now_ms, suspect, max_session_ms);
+            let timeout_ms = self.pauses.min_timeout_ms(now_ms, suspect.is_offline);
             info!(
-                "Former leader {from} is alive after {pause_ms} ms of silence; raising the \
-                 silence timeout to {} ms until the pauses stop",
-                self.pauses.min_timeout_ms(now_ms).min(self.sync_limit_ms())
+                "Former leader {from} is alive after {pause_ms} ms of silence; the silence \
+                 timeout is now {} ms",
+                timeout_ms.clamp(self.shared.silence_timeout_ms(), self.sync_limit_ms())
             );
         }
     }
