@@ -37,7 +37,17 @@ pub enum Delivery<'a> {
 impl Batch {
     /// Returns the deliveries in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Delivery<'_>> {
-        self.entries.iter().map(|entry| match entry {
+        self.entries.iter().map(|entry| self.delivery(entry))
+    }
+
+    /// Returns the delivery at this position.
+    pub fn get(&self, index: usize) -> Option<Delivery<'_>> {
+        self.entries.get(index).map(|entry| self.delivery(entry))
+    }
+
+    #[inline]
+    fn delivery<'a>(&'a self, entry: &'a Entry) -> Delivery<'a> {
+        match entry {
             Entry::Completed { tag, op, xid, error, zxid, body } => {
                 Delivery::Completed(Completion {
                     tag: *tag,
@@ -64,7 +74,7 @@ impl Batch {
                 })
             }
             Entry::Closed => Delivery::Closed,
-        })
+        }
     }
 
     /// Returns the number of deliveries.

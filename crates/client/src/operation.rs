@@ -370,6 +370,7 @@ pub(crate) struct Pending {
     pub xid: i32,
     pub op: OpCode,
     pub effect: Option<Box<Effect>>,
+    pub submitted_ms: u64,
 }
 
 /// Encoded requests. Threads can fill a batch without a lock on the client, and submit it with
@@ -396,7 +397,7 @@ impl RequestBatch {
     ) -> Result<(), SubmitError> {
         let at = self.bytes.len();
         let (op, effect) = encode_frame(&mut self.bytes, chroot, 0, operation)?;
-        self.requests.push((at, Pending { tag, xid: 0, op, effect }));
+        self.requests.push((at, Pending { tag, xid: 0, op, effect, submitted_ms: 0 }));
         Ok(())
     }
 

@@ -9,7 +9,6 @@ use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Output, RequestBatc
 use oxkeeper_net::Stream;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_sasl::{Initiative, Initiator};
-use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -63,8 +62,8 @@ impl Turn {
 
 /// The result of another thread's work.
 pub(crate) enum Incoming {
-    /// Hosts with their addresses, from the resolver.
-    Resolved(Vec<HostPort>, Vec<Vec<SocketAddr>>),
+    /// The addresses of each host, from the resolver.
+    Resolved(Vec<Vec<SocketAddr>>),
     /// The outcome of a step of the login with this number.
     Login(u64, Step),
 }
@@ -76,8 +75,6 @@ pub(crate) struct Engine {
     resolver: Arc<dyn Resolve>,
     security: Security,
     inbox: Arc<Inbox>,
-    /// Hosts of addresses, which certificates and tickets are for. Empty without TLS and SASL.
-    names: HashMap<SocketAddr, String>,
     link: Option<Link>,
     probe: Option<Probe>,
     login: Login,
@@ -148,7 +145,6 @@ impl Engine {
             resolver,
             security,
             inbox,
-            names: HashMap::new(),
             link: None,
             probe: None,
             login: Login::default(),
@@ -184,9 +180,8 @@ impl Engine {
 
     pub fn incoming(&mut self, now_ms: u64, item: Incoming, turn: &mut Turn) {
         match item {
-            Incoming::Resolved(hosts, addresses) => {
+            Incoming::Resolved(addresses) => {
                 self.is_resolving = false;
-                self.note_names(&hosts, &addresses);
                 self.client.handle(now_ms, Input::Resolved(addresses));
                 if let Some(hosts) = self.next_hosts.take() {
                     self.resolve(hosts);
@@ -199,32 +194,6 @@ impl Engine {
             }
             Incoming::Login(..) => {}
         }
-    }
-
-    /// See [`Client::set_resolved_servers`].
-    pub fn set_resolved_servers(
-        &mut self,
-        now_ms: u64,
-        hosts: Vec<HostPort>,
-        addresses: Vec<Vec<SocketAddr>>,
-    ) {
-        self.note_names(&hosts, &addresses);
-        self.client.set_resolved_servers(now_ms, hosts, addresses);
-    }
-
-    /// Notes the hosts of the addresses that the client gets.
-    fn note_names(&mut self, hosts: &[HostPort], addresses: &[Vec<SocketAddr>]) {
-        if self.security.has_tls() || self.security.has_login() {
-            let pairs = hosts.iter().zip(addresses).flat_map(|(host, addresses)| {
-                addresses.iter().map(|address| (*address, host.host.clone()))
-            });
-            self.names = pairs.collect();
-        }
-    }
-
-    /// Returns the host of an address as the user has named it.
-    fn host_of(&self, address: SocketAddr) -> String {
-        self.names.get(&address).cloned().unwrap_or_else(|| address.ip().to_string())
     }
 
     /// Reads from the connection.
@@ -450,7 +419,7 @@ impl Engine {
                 }
             }
             Action::StartLogin(address) => {
-                let host = self.host_of(address);
+                let host = self.client.host_of(address);
                 self.log_in(move |login| login.begin(&host));
             }
             Action::GoOnWithLogin(token) => match self.login.initiator.take() {
@@ -463,7 +432,7 @@ impl Engine {
 
     /// Begins TLS with the server at this address. `None` without TLS.
     fn dial(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
-        let session = self.security.dial(&self.host_of(address), address, |complaint| {
+        let session = self.security.dial(&self.client.host_of(address), address, |complaint| {
             turn.log.push((Level::Error, complaint))
         })?;
         Some(Box::new(TlsLayer::new(session)))
@@ -560,10 +529,10 @@ impl Engine {
         let work = move || {
             let addresses =
                 hosts.iter().map(|host| resolver.resolve(host).unwrap_or_default()).collect();
-            inbox.push(Incoming::Resolved(hosts, addresses));
+            inbox.push(Incoming::Resolved(addresses));
         };
         if std::thread::Builder::new().name("zk-dns".to_string()).spawn(work).is_err() {
-            self.inbox.push(Incoming::Resolved(Vec::new(), unresolved));
+            self.inbox.push(Incoming::Resolved(unresolved));
         }
     }
 

@@ -164,14 +164,10 @@ impl Shared {
     /// Calls the state machine after all earlier requests, and wakes the thread for the
     /// consequences.
     fn with_client<T>(&self, work: impl FnOnce(&mut Client, u64) -> T) -> T {
-        self.with_engine(|engine, now_ms| work(engine.client(), now_ms))
-    }
-
-    fn with_engine<T>(&self, work: impl FnOnce(&mut Engine, u64) -> T) -> T {
         let now_ms = self.now_ms();
         let mut engine = lock(&self.engine);
         self.take_requests(&mut engine, now_ms);
-        let result = work(&mut engine, now_ms);
+        let result = work(engine.client(), now_ms);
         self.publish(&mut engine);
         drop(engine);
         self.attention.store(true, Ordering::SeqCst);
@@ -237,7 +233,7 @@ impl Handle {
         let mut engine =
             Engine::new(client, registry, options.resolver, options.security, Arc::clone(&inbox));
         if let Some(resolved) = options.resolved {
-            engine.set_resolved_servers(0, hosts, resolved);
+            engine.client().set_resolved_servers(0, hosts, resolved);
         }
         let shared = Arc::new(Shared {
             chroot,
@@ -377,7 +373,7 @@ impl Handle {
     /// See [`Client::set_resolved_servers`].
     pub fn set_resolved_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
         self.shared
-            .with_engine(|engine, now_ms| engine.set_resolved_servers(now_ms, hosts, addresses));
+            .with_client(|client, now_ms| client.set_resolved_servers(now_ms, hosts, addresses));
     }
 
     /// See [`Options::resolution_delay_ms`].

@@ -45,6 +45,7 @@ impl Client {
             Phase::Open => self.next_timer_of_open_ms(),
             Phase::Over => NEVER_MS,
         };
+        let timer = timer.min(self.next_deadline_ms());
         (timer != NEVER_MS).then_some(timer)
     }
 
@@ -63,7 +64,7 @@ impl Client {
     }
 
     /// Returns when the connection counts as dead, unless the server sends something.
-    fn silence_ends_ms(&self) -> u64 {
+    pub(super) fn silence_ends_ms(&self) -> u64 {
         self.link.last_received_ms + self.session.silence_limit_ms()
     }
 
@@ -72,6 +73,7 @@ impl Client {
     }
 
     pub(super) fn tick(&mut self) {
+        self.check_deadlines();
         match self.phase {
             Phase::Waiting { until_ms } => {
                 if self.now_ms >= until_ms && self.prepare_addresses() {
@@ -148,6 +150,7 @@ impl Client {
 impl Client {
     pub(super) fn connect_next(&mut self) {
         let Some(address) = self.servers.advance() else {
+            self.report_move();
             // SYSTEM_ERROR is what the C client gives without any host.
             let has_hosts = !self.options.hosts.is_empty();
             self.fail_all(if has_hosts {
@@ -200,7 +203,10 @@ impl Client {
             return;
         }
         self.session.establish(response);
+        self.deadlines.heard(self.now_ms);
         if self.options.sasl {
+            // The C library runs no timers while SASL waits for a KDC or a password.
+            self.report_move();
             self.phase = Phase::Sasl { awaits: None, is_last: false };
             let address = self.present_server();
             self.outputs.push(Queued::SaslStart(address));
@@ -255,6 +261,7 @@ impl Client {
         self.phase = Phase::Open;
         self.state = if self.session.is_read_only { State::ReadOnly } else { State::Connected };
         self.servers.succeeded();
+        self.deadlines.end_move();
         let text = format!(
             "session establishment complete on server {}, sessionId={:#x}, negotiated timeout={} \
              {}",
@@ -362,7 +369,7 @@ impl Client {
             self.finish_close();
             return;
         }
-        if self.state.is_connected() {
+        if self.deadlines.end_move() || self.state.is_connected() {
             self.outputs.push(Queued::Session(State::Connecting));
         }
         self.fail_all(error);
@@ -398,7 +405,7 @@ impl Client {
     }
 
     /// Ends the session for good: it has expired, or authentication has failed.
-    fn end(&mut self, state: State, error: ErrorCode) {
+    pub(super) fn end(&mut self, state: State, error: ErrorCode) {
         self.drop_link();
         self.state = state;
         self.phase = Phase::Over;
@@ -410,18 +417,17 @@ impl Client {
     }
 
     pub(super) fn finish_close(&mut self) {
-        if !matches!(self.phase, Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over) {
-            self.outputs.push(Queued::Disconnect);
-        }
-        self.clear_link();
+        self.drop_link();
         self.state = State::Closed;
         self.phase = Phase::Over;
         self.outputs.push(Queued::Closed);
     }
 
-    /// Has the caller drop the connection, and forgets its bytes.
+    /// Has the caller drop the connection if there is one, and forgets its bytes.
     pub(super) fn drop_link(&mut self) {
-        self.outputs.push(Queued::Disconnect);
+        if !matches!(self.phase, Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over) {
+            self.outputs.push(Queued::Disconnect);
+        }
         self.clear_link();
     }
 

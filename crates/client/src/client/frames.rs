@@ -33,6 +33,13 @@ pub(super) enum Frame {
 }
 
 impl Client {
+    /// Returns whether a whole message has been received that [`Self::poll`] has not decoded.
+    #[inline]
+    pub fn has_message(&self) -> bool {
+        let frame = self.link.received.rest().split_first_chunk::<PREFIX>();
+        frame.is_some_and(|(prefix, body)| u32::from_be_bytes(*prefix) as usize <= body.len())
+    }
+
     /// Turns the next frame into an output, which borrows from the received bytes. `None` without a
     /// whole frame.
     #[inline]

@@ -17,6 +17,8 @@ pub(super) struct HostLookup {
     unanswered: u32,
     /// How many of these concern hosts that have been replaced since.
     outdated: u32,
+    /// The last addresses that each host had.
+    known: Vec<(HostPort, Vec<SocketAddr>)>,
 }
 
 /// What an answer is worth.
@@ -31,7 +33,21 @@ enum Answer {
 
 impl HostLookup {
     pub fn new(now_ms: u64) -> Self {
-        Self { is_due: true, last_asked_ms: now_ms, unanswered: 0, outdated: 0 }
+        Self { is_due: true, last_asked_ms: now_ms, unanswered: 0, outdated: 0, known: Vec::new() }
+    }
+
+    /// Records one list of addresses for each host, and returns the addresses to use. A host
+    /// without any keeps its last ones: a DNS outage says nothing about the server.
+    fn merge(&mut self, hosts: &[HostPort], found: Vec<Vec<SocketAddr>>) -> Vec<SocketAddr> {
+        let before = std::mem::take(&mut self.known);
+        let mut found = found.into_iter();
+        for host in hosts {
+            let last = || Some(before.iter().find(|(known, _)| known == host)?.1.clone());
+            let addresses = found.next().filter(|addresses| !addresses.is_empty()).or_else(last);
+            self.known.push((host.clone(), addresses.unwrap_or_default()));
+        }
+        let known = self.known.iter().flat_map(|(_, addresses)| addresses.iter().copied());
+        known.chain(found.flatten()).collect()
     }
 
     /// Begins the interval after which names are looked up again, and has them looked up after the
@@ -65,6 +81,7 @@ impl Client {
         match literal_addresses(&self.options.hosts) {
             Some(addresses) => {
                 self.lookup.outdate();
+                self.lookup.known.clear();
                 self.take_addresses(addresses);
             }
             None if self.phase == Phase::Over => {}
@@ -82,7 +99,15 @@ impl Client {
         self.advance_time(now_ms);
         self.options.hosts = hosts;
         self.lookup.outdate();
-        self.take_addresses(addresses.into_iter().flatten().collect());
+        let addresses = self.lookup.merge(&self.options.hosts, addresses);
+        self.take_addresses(addresses);
+    }
+
+    /// Returns the host of an address as the user has named it, which certificates and Kerberos
+    /// tickets are for.
+    pub fn host_of(&self, address: SocketAddr) -> String {
+        let known = self.lookup.known.iter().rfind(|(_, addresses)| addresses.contains(&address));
+        known.map_or_else(|| address.ip().to_string(), |(host, _)| host.host.clone())
     }
 
     /// Makes sure that there are addresses to connect to. Returns false while names are being
@@ -96,16 +121,17 @@ impl Client {
             self.servers.update(addresses);
             return true;
         }
-        // With known addresses, do not wait for a resolver that hangs.
-        let until_ms = if self.servers.is_empty() {
-            NEVER_MS
-        } else {
-            self.now_ms + self.session.ping_interval_ms().max(1)
-        };
-        self.phase = Phase::Resolving { until_ms };
         if self.lookup.unanswered == 0 {
             self.look_up_hosts();
         }
+        // After a silent server only a third of the session timeout is left. With known addresses,
+        // a resolver that hangs gets a small part of that, and only once.
+        let until_ms = if self.servers.is_empty() {
+            NEVER_MS
+        } else {
+            self.now_ms.max(self.lookup.last_asked_ms + self.session.retry_pause_ms())
+        };
+        self.phase = Phase::Resolving { until_ms };
         false
     }
 
@@ -138,7 +164,7 @@ impl Client {
                 self.outputs.push(Queued::Log(Level::Warn, format!("could not resolve {host}")));
             }
         }
-        let addresses: Vec<_> = addresses.into_iter().flatten().collect();
+        let addresses = self.lookup.merge(&self.options.hosts, addresses);
         if !addresses.is_empty() || self.options.hosts.is_empty() {
             self.take_addresses(addresses);
         } else if is_waiting {
@@ -172,8 +198,12 @@ impl Client {
     }
 
     /// Leaves the present server for another one of the new list. As in C there is no session
-    /// event: the user sees the next CONNECTED.
+    /// event if that succeeds: the user sees the next CONNECTED. Otherwise the watchers hear of
+    /// it no later than they would of a silent server, which is before the session can expire.
     fn move_to_another_server(&mut self) {
+        if self.phase == Phase::Open {
+            self.deadlines.begin_move(self.silence_ends_ms());
+        }
         self.drop_link();
         self.fail_all(ErrorCode::CONNECTION_LOSS);
         self.state = crate::State::NotConnected;

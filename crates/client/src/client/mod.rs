@@ -6,6 +6,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `connection` | the stages of a connection and their timers |
+//! | `deadlines` | timers that outlive a connection |
 //! | `link` | bytes in both directions |
 //! | `frames` | what the server sends |
 //! | `session` | id, password, timeout, last zxid |
@@ -16,6 +17,7 @@
 
 mod connection;
 mod credentials;
+mod deadlines;
 mod frames;
 mod link;
 mod lookup;
@@ -33,10 +35,11 @@ use crate::{
 use connection::Probe;
 use core::net::SocketAddr;
 use credentials::Credentials;
+use deadlines::Deadlines;
 use link::Link;
 use lookup::HostLookup;
 use outputs::{Outputs, Queued};
-use oxkeeper_proto::{OpCode, SessionId, Write};
+use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 use requests::Requests;
 use session::Session;
 
@@ -129,6 +132,7 @@ pub struct Client {
     servers: Servers,
     lookup: HostLookup,
     probe: Probe,
+    deadlines: Deadlines,
     outputs: Outputs,
 }
 
@@ -149,6 +153,7 @@ impl Client {
             servers: Servers::new(options.shuffle, options.seed),
             lookup: HostLookup::new(now_ms),
             probe: Probe::new(now_ms),
+            deadlines: Deadlines::new(now_ms),
             outputs: Outputs::default(),
             options,
         }
@@ -171,6 +176,9 @@ impl Client {
                     self.link.last_received_ms = self.now_ms;
                     self.link.received.tail().extend_from_slice(bytes);
                 }
+                if self.phase == Phase::Open {
+                    self.deadlines.heard(self.now_ms);
+                }
             }
             Input::LinkDown { errno, reason, tls } => self.link_down(errno, reason, tls),
             Input::Probed { is_read_write } => self.probe_answered(is_read_write),
@@ -183,6 +191,13 @@ impl Client {
     #[inline]
     pub fn poll(&mut self) -> Option<Output<'_>> {
         if self.outputs.is_empty() { self.poll_frames() } else { self.poll_queue() }
+    }
+
+    /// Works like [`Self::poll`], but decodes no further message. With it a caller can let the
+    /// user react to one message before the next one takes effect.
+    #[inline]
+    pub fn poll_decoded(&mut self) -> Option<Output<'_>> {
+        if self.outputs.is_empty() { None } else { self.poll_queue() }
     }
 
     /// Bytes to write to the socket.
@@ -230,7 +245,7 @@ impl Client {
         self.check_usable()?;
         let is_open = self.phase == Phase::Open;
         let open = is_open.then(|| self.link.unsent.tail());
-        self.requests.add(open, &self.options.chroot, tag, operation)?;
+        self.requests.add(self.now_ms, open, &self.options.chroot, tag, operation)?;
         if !is_open {
             self.end_pause();
         }
@@ -253,7 +268,7 @@ impl Client {
         }
         let is_open = self.phase == Phase::Open;
         let open = is_open.then(|| self.link.unsent.tail());
-        self.requests.add_batch(open, batch);
+        self.requests.add_batch(self.now_ms, open, batch);
         if !is_open {
             self.end_pause();
         }
@@ -320,6 +335,14 @@ impl Client {
         }
         self.credentials.push(credentials);
         Ok(())
+    }
+
+    /// Completes the requests that wait for a connection with this error. Does nothing while
+    /// connected.
+    pub fn fail_waiting(&mut self, error: ErrorCode) {
+        if self.phase != Phase::Open {
+            self.fail_all(error);
+        }
     }
 
     /// Closes the session. [`Output::Closed`] follows with the server's answer or the end of the

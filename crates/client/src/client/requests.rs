@@ -33,6 +33,7 @@ impl Requests {
     #[inline]
     pub fn add(
         &mut self,
+        now_ms: u64,
         open: Option<&mut Vec<u8>>,
         chroot: &Chroot,
         tag: u64,
@@ -46,12 +47,12 @@ impl Requests {
             noted.push(note(&out[start..], xid, op));
         }
         self.take_xid();
-        self.in_flight.push_back(Pending { tag, xid, op, effect });
+        self.in_flight.push_back(Pending { tag, xid, op, effect, submitted_ms: now_ms });
         Ok(())
     }
 
     /// Adds requests that are encoded already, as [`Self::add`] does, and empties the batch.
-    pub fn add_batch(&mut self, open: Option<&mut Vec<u8>>, batch: &mut RequestBatch) {
+    pub fn add_batch(&mut self, now_ms: u64, open: Option<&mut Vec<u8>>, batch: &mut RequestBatch) {
         let out = open.unwrap_or(&mut self.held);
         let base = out.len();
         if out.is_empty() {
@@ -61,6 +62,7 @@ impl Requests {
         }
         self.in_flight.reserve(batch.requests.len());
         for (at, mut pending) in batch.requests.drain(..) {
+            pending.submitted_ms = now_ms;
             pending.xid = self.next_xid;
             self.next_xid = following_xid(self.next_xid);
             let at = base + at + XID_OFFSET;
@@ -91,7 +93,11 @@ impl Requests {
         self.in_flight.front().map(|pending| pending.xid)
     }
 
-    /// Removes the oldest request, whose reply has come.
+    pub fn oldest_submitted_ms(&self) -> Option<u64> {
+        self.in_flight.front().map(|pending| pending.submitted_ms)
+    }
+
+    /// Removes the oldest request.
     pub fn take_first(&mut self) -> Option<Pending> {
         self.in_flight.pop_front()
     }
