@@ -8,6 +8,7 @@ use crate::build::{self, Build};
 use crate::process::output;
 use crate::stage::{self, Stage, fill, names_in, read};
 
+mod archive;
 mod c_library;
 mod manual;
 pub mod notices;
@@ -163,14 +164,13 @@ impl Request {
 
     /// Copies compiled code. `how` is the option of `strip` that suits it.
     fn binary(&self, from: &Path, to: &Stage, name: &str, how: &str) -> Result<(), String> {
-        let mode = if name.ends_with(".a") { 0o644 } else { 0o755 };
+        let mode = 0o755;
         if !self.strips {
             return to.copy(from, name, mode);
         }
         to.make(name, |path| {
             let mut strip = Command::new(self.build.processor.tool("strip"));
-            // Archives would otherwise contain times and owners of the build.
-            output(strip.args([how, "--enable-deterministic-archives", "-o"]).arg(path).arg(from))?;
+            output(strip.args([how, "-o"]).arg(path).arg(from))?;
             stage::set_mode(path, mode)
         })
     }

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::archive::prelink;
 use super::notices::{self, Notices};
 use super::{Layout, Request};
 use crate::dist::ZOOKEEPER;
 use crate::process::execute;
-use crate::stage::{fill, names_in, read};
+use crate::stage::{fill, names_in, read, set_mode};
 
 /// Name of each library, and the flags that its programs need.
 const LIBRARIES: &[(&str, &str)] = &[("zookeeper_mt", " -DTHREADED"), ("zookeeper_st", "")];
@@ -41,7 +42,10 @@ pub fn install(request: &mut Request, root: &Path) -> Result<(), String> {
         lib.link(&file, &format!("{shared}.2"))?;
         lib.link(&file, &shared)?;
         let archive = built.join(format!("lib{name}_static.a"));
-        request.binary(&archive, &lib, &format!("lib{name}.a"), "--strip-debug")?;
+        lib.make(&format!("lib{name}.a"), |path| {
+            prelink(request.build.processor, &archive, path, request.strips)?;
+            set_mode(path, 0o644)
+        })?;
         let values = [
             ("@NAME@", *name),
             (" @FLAGS@", flags),
