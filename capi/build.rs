@@ -1,11 +1,19 @@
-//! Compiles `log_message.c`. Stable Rust cannot define variadic functions.
+//! Compiles what stable Rust cannot express: a variadic function and weak references.
+
+const SOURCES: [&str; 3] = ["src/log_message.c", "src/linked.c", "src/linked_openssl.c"];
 
 fn main() {
-    println!("cargo::rerun-if-changed=src/log_message.c");
+    for file in SOURCES.iter().chain(&["src/linked.h"]) {
+        println!("cargo::rerun-if-changed={file}");
+    }
     cc::Build::new()
-        .file("src/log_message.c")
+        .files(SOURCES)
+        // A log callback may throw.
+        .flag("-fexceptions")
+        // A distribution's CFLAGS may ask for objects that the prelink of the archives cannot read.
+        .flag("-fno-lto")
         .flag("-fvisibility=hidden")
         // A new warning of a distribution's compiler must not stop the build of its packages.
         .warnings_into_errors(std::env::var("PROFILE").is_ok_and(|profile| profile == "debug"))
-        .compile("oxkeeper_log_message");
+        .compile("oxkeeper_c");
 }

@@ -2,7 +2,7 @@
 
 use crate::records::ACL_vector;
 use oxkeeper_client::AclRef;
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{CStr, CString, c_char, c_int};
 
 /// Converts a required string.
 ///
@@ -11,6 +11,15 @@ use std::ffi::{CStr, c_char, c_int};
 pub unsafe fn string<'a>(text: *const c_char) -> Option<&'a [u8]> {
     // SAFETY: the caller's promise.
     if text.is_null() { None } else { Some(unsafe { CStr::from_ptr(text) }.to_bytes()) }
+}
+
+/// Copies an optional string.
+///
+/// # Safety
+/// `text` is null or NUL-terminated.
+pub unsafe fn owned_string(text: *const c_char) -> Option<CString> {
+    // SAFETY: the caller's promise.
+    (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_owned())
 }
 
 /// A length below -1, or a null pointer with a positive length.

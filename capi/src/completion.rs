@@ -2,13 +2,12 @@
 //! its arguments.
 
 use crate::errors::{ZMARSHALLINGERROR, ZOK};
-use crate::memory::Buffer;
 use crate::multi::Plan;
 use crate::records::{
     ACL_vector, ClientInfo_vector, Stat, String_vector, deallocate_ACL_vector,
     deallocate_ClientInfo_vector, deallocate_String_vector,
 };
-use crate::vectors::{put_acl, put_identities, put_strings};
+use crate::vectors::{client_paths, put_acl, put_identities, put_strings};
 use oxkeeper_client::{Chroot, reply};
 use oxkeeper_proto::JuteError;
 use oxkeeper_proto::records as wire;
@@ -16,12 +15,13 @@ use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
 /// `void_completion_t`, or null like all types below.
-pub type VoidFn = Option<unsafe extern "C" fn(rc: c_int, data: *const c_void)>;
+pub type VoidFn = Option<unsafe extern "C-unwind" fn(rc: c_int, data: *const c_void)>;
 /// `stat_completion_t`
-pub type StatFn = Option<unsafe extern "C" fn(rc: c_int, stat: *const Stat, data: *const c_void)>;
+pub type StatFn =
+    Option<unsafe extern "C-unwind" fn(rc: c_int, stat: *const Stat, data: *const c_void)>;
 /// `data_completion_t`
 pub type DataFn = Option<
-    unsafe extern "C" fn(
+    unsafe extern "C-unwind" fn(
         rc: c_int,
         value: *const c_char,
         length: c_int,
@@ -30,11 +30,12 @@ pub type DataFn = Option<
     ),
 >;
 /// `strings_completion_t`
-pub type StringsFn =
-    Option<unsafe extern "C" fn(rc: c_int, strings: *const String_vector, data: *const c_void)>;
+pub type StringsFn = Option<
+    unsafe extern "C-unwind" fn(rc: c_int, strings: *const String_vector, data: *const c_void),
+>;
 /// `strings_stat_completion_t`
 pub type StringsStatFn = Option<
-    unsafe extern "C" fn(
+    unsafe extern "C-unwind" fn(
         rc: c_int,
         strings: *const String_vector,
         stat: *const Stat,
@@ -43,20 +44,32 @@ pub type StringsStatFn = Option<
 >;
 /// `string_completion_t`
 pub type StringFn =
-    Option<unsafe extern "C" fn(rc: c_int, value: *const c_char, data: *const c_void)>;
+    Option<unsafe extern "C-unwind" fn(rc: c_int, value: *const c_char, data: *const c_void)>;
 /// `string_stat_completion_t`
 pub type StringStatFn = Option<
-    unsafe extern "C" fn(rc: c_int, value: *const c_char, stat: *const Stat, data: *const c_void),
+    unsafe extern "C-unwind" fn(
+        rc: c_int,
+        value: *const c_char,
+        stat: *const Stat,
+        data: *const c_void,
+    ),
 >;
 /// `acl_completion_t`
 pub type AclFn = Option<
-    unsafe extern "C" fn(rc: c_int, acl: *mut ACL_vector, stat: *mut Stat, data: *const c_void),
+    unsafe extern "C-unwind" fn(
+        rc: c_int,
+        acl: *mut ACL_vector,
+        stat: *mut Stat,
+        data: *const c_void,
+    ),
 >;
 /// `client_info_completion_t` of `zookeeper_ext.h`
-pub type ClientInfoFn =
-    Option<unsafe extern "C" fn(rc: c_int, infos: *const ClientInfo_vector, data: *const c_void)>;
+pub type ClientInfoFn = Option<
+    unsafe extern "C-unwind" fn(rc: c_int, infos: *const ClientInfo_vector, data: *const c_void),
+>;
 /// `number_completion_t` of `zookeeper_ext.h`
-pub type NumberFn = Option<unsafe extern "C" fn(rc: c_int, number: c_int, data: *const c_void)>;
+pub type NumberFn =
+    Option<unsafe extern "C-unwind" fn(rc: c_int, number: c_int, data: *const c_void)>;
 
 /// The completion function of a request.
 #[expect(missing_docs, reason = "named after the function types")]
@@ -65,6 +78,8 @@ pub enum Callback {
     Stat(StatFn),
     Data(DataFn),
     Strings(StringsFn),
+    /// Strings that are paths, which lose the chroot.
+    Paths(StringsFn),
     StringsStat(StringsStatFn),
     String(StringFn),
     StringStat(StringStatFn),
@@ -102,8 +117,8 @@ impl Pending {
     }
 }
 
-/// A reusable buffer for the strings that are passed to callbacks. Vectors are allocated with
-/// `malloc` instead, see `lend`.
+/// A reusable buffer for the strings and data that are passed to callbacks. Rust's allocator is
+/// `malloc`, so programs may cast the data to a structure. For vectors, see `lend`.
 #[derive(Default)]
 pub struct Scratch {
     bytes: Vec<u8>,
@@ -113,6 +128,7 @@ impl Scratch {
     /// Returns a NUL-terminated copy that is valid until the next call.
     pub fn string(&mut self, text: &[u8]) -> *const c_char {
         self.bytes.clear();
+        self.bytes.reserve(text.len() + 1);
         self.bytes.extend_from_slice(text);
         self.bytes.push(0);
         self.bytes.as_ptr().cast()
@@ -141,14 +157,6 @@ pub fn stat(stat: &wire::Stat) -> Stat {
     }
 }
 
-/// Converts node data. Null data has length -1.
-pub fn buffer(data: Option<&[u8]>) -> Buffer {
-    data.map_or(Buffer { len: -1, buff: ptr::null_mut() }, |data| Buffer {
-        len: count(data.len()),
-        buff: data.as_ptr().cast_mut().cast(),
-    })
-}
-
 /// Decodes the reply of a successful request. An error is the return code for the callback.
 fn read<'a, T>(
     rc: c_int,
@@ -174,11 +182,17 @@ unsafe fn lend<V>(
     function: impl FnOnce(c_int, *mut V),
     deallocate: unsafe extern "C" fn(*mut V) -> c_int,
 ) {
+    /// Frees the vector also if the function throws an exception.
+    struct Lent<V>(*mut V, unsafe extern "C" fn(*mut V) -> c_int);
+    impl<V> Drop for Lent<V> {
+        fn drop(&mut self) {
+            // SAFETY: the promise of the caller of `lend`.
+            unsafe { (self.1)(self.0) };
+        }
+    }
     let made = make(&mut vector);
-    let lent = &raw mut vector;
-    function(made, if made == ZOK { lent } else { ptr::null_mut() });
-    // SAFETY: the caller's promise.
-    unsafe { deallocate(lent) };
+    let lent = Lent(&raw mut vector, deallocate);
+    function(made, if made == ZOK { lent.0 } else { ptr::null_mut() });
 }
 
 const NO_STRINGS: String_vector = String_vector { count: 0, data: ptr::null_mut() };
@@ -189,12 +203,16 @@ const NO_IDENTITIES: ClientInfo_vector = ClientInfo_vector { count: 0, data: ptr
 ///
 /// # Safety
 /// As [`Pending::call`].
-unsafe fn call_with_strings(function: StringsFn, rc: c_int, body: &[u8], data: *const c_void) {
+unsafe fn call_with_strings<'a>(
+    function: StringsFn,
+    strings: Result<impl ExactSizeIterator<Item = &'a [u8]>, c_int>,
+    data: *const c_void,
+) {
     let Some(function) = function else { return };
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
-        match read(rc, body, reply::strings) {
-            Ok((strings, _)) => lend(
+        match strings {
+            Ok(strings) => lend(
                 NO_STRINGS,
                 |vector| put_strings(strings, vector),
                 |rc, vector| function(rc, vector, data),
@@ -304,12 +322,22 @@ impl Pending {
                 },
                 Callback::Data(Some(function)) => match read(rc, body, reply::data) {
                     Ok((value, found)) => {
-                        let value = buffer(value);
-                        function(ZOK, value.buff, value.len, &stat(&found), data);
+                        let (value, length) = value.map_or((ptr::null(), -1), |value| {
+                            (scratch.string(value), count(value.len()))
+                        });
+                        function(ZOK, value, length, &stat(&found), data);
                     }
                     Err(rc) => function(rc, ptr::null(), 0, ptr::null(), data),
                 },
-                Callback::Strings(function) => call_with_strings(function, rc, body, data),
+                Callback::Strings(function) => {
+                    let names = read(rc, body, |body| Ok(reply::strings(body)?.0));
+                    call_with_strings(function, names, data);
+                }
+                Callback::Paths(function) => {
+                    let paths =
+                        read(rc, body, |body| Ok(client_paths(chroot, reply::strings(body)?.0)));
+                    call_with_strings(function, paths, data);
+                }
                 Callback::StringsStat(function) => {
                     call_with_strings_and_stat(function, rc, body, data)
                 }

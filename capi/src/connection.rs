@@ -2,20 +2,25 @@
 //! `capi/mt` on a thread; both add locking and callbacks.
 
 use crate::engine::Interest;
-use crate::handle::{StartOptions, now_ms};
+use crate::handle::now_ms;
+use crate::init::StartOptions;
 use crate::log::{self, Log};
+use crate::options::Settings;
+use crate::probe::{self, Probe};
 use crate::sasl::{LoginStep, SaslClient};
-use crate::tls::{self, Certificates, TlsLayer};
+use crate::socket::connect;
+use crate::tls::{self, TlsLayer};
 use crate::{lines, resolve};
 use oxkeeper_client::{
-    Batch, Client, HostPort, Input, Level, Operation, Output, RequestBatch, SubmitError,
+    Batch, Client, Completion, Delivery, HostPort, Input, Level, Operation, Output,
+    PendingRequests, RequestBatch, SubmitError, WatcherId, WatchesToRemove,
 };
+use oxkeeper_proto::{ErrorCode, OpCode};
 use std::ffi::{CStr, c_int};
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// `ZOOKEEPER_WRITE` of the header.
 pub const WRITE: c_int = 1;
@@ -38,18 +43,16 @@ impl Default for ReadBuffer {
     }
 }
 
-/// The timeout of each step of a read-only probe, as in Apache's C client.
-const PROBE_STEP: Duration = Duration::from_secs(1);
-
-/// How the connections of a handle are protected.
-#[derive(Clone)]
-pub enum Protection {
-    /// Not at all.
-    None,
-    /// By TLS, see `zookeeper_init_ssl`.
-    Tls(Arc<Certificates>),
-    /// By a login, see `zookeeper_init_sasl`.
-    Sasl(Arc<SaslClient>),
+/// What becomes of received messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Decoding {
+    /// They are decoded at once.
+    Eager,
+    /// Each waits for [`Connection::decode_next`], so that callbacks can run between two.
+    Stepwise,
+    /// Only the reply to the close matters. Events are dropped, because the application may have
+    /// freed the contexts of its watchers.
+    Closing,
 }
 
 /// A blocking task for the client. Run it without holding a lock and pass the result to
@@ -57,10 +60,8 @@ pub enum Protection {
 pub enum BlockingTask {
     /// Resolves the hosts.
     Resolve(Vec<HostPort>),
-    /// Asks the server whether it accepts writes.
-    Probe(SocketAddr, Protection),
-    /// Begins a login. The addresses are ours and the server's.
-    StartLogin(Arc<SaslClient>, [SocketAddr; 2]),
+    /// Begins a login to the named host. The addresses are ours and the server's.
+    StartLogin(Arc<SaslClient>, String, [SocketAddr; 2]),
     /// Continues a login with the server's token.
     GoOnWithLogin(Arc<SaslClient>, Vec<u8>),
 }
@@ -70,8 +71,6 @@ pub enum BlockingTask {
 pub enum TaskResult {
     /// The addresses of each host.
     Addresses(Vec<Vec<SocketAddr>>),
-    /// Whether the server accepts writes.
-    IsReadWrite(bool),
     /// The next step of a login.
     Login(LoginStep),
 }
@@ -83,11 +82,8 @@ impl BlockingTask {
             BlockingTask::Resolve(hosts) => TaskResult::Addresses(
                 hosts.iter().map(|host| resolve::one(host).unwrap_or_default()).collect(),
             ),
-            BlockingTask::Probe(address, protection) => {
-                TaskResult::IsReadWrite(probe(*address, protection).unwrap_or(false))
-            }
-            BlockingTask::StartLogin(client, [local, remote]) => {
-                TaskResult::Login(client.start(*local, *remote))
+            BlockingTask::StartLogin(client, host, [local, remote]) => {
+                TaskResult::Login(client.start(host, *local, *remote))
             }
             BlockingTask::GoOnWithLogin(client, token) => TaskResult::Login(client.go_on(token)),
         }
@@ -109,15 +105,14 @@ pub struct Connection {
     pub is_closed: bool,
     /// Whether the last connection ended because of TLS.
     pub has_tls_failed: bool,
-    protection: Protection,
-    /// Addresses that `zookeeper_init` resolved, for the first request of the client.
-    initial_addresses: Option<Vec<Vec<SocketAddr>>>,
+    settings: Settings,
+    decoding: Decoding,
+    probe: Option<Probe>,
 }
 
 struct Link {
     stream: TcpStream,
     is_connecting: bool,
-    frames: Frames,
     tls: Option<Box<TlsLayer>>,
 }
 
@@ -140,63 +135,63 @@ impl Link {
     }
 }
 
-/// Counts the messages in the received bytes, because `zookeeper_process` reports whether there was
-/// one.
-#[derive(Default)]
-struct Frames {
-    header: [u8; 4],
-    header_bytes: usize,
-    body_left: usize,
-}
-
-impl Frames {
-    /// Returns the number of messages that end in `bytes`.
-    fn count(&mut self, mut bytes: &[u8]) -> usize {
-        let mut whole = 0;
-        while !bytes.is_empty() {
-            if self.header_bytes < 4 {
-                let taken = bytes.len().min(4 - self.header_bytes);
-                self.header[self.header_bytes..self.header_bytes + taken]
-                    .copy_from_slice(&bytes[..taken]);
-                self.header_bytes += taken;
-                bytes = &bytes[taken..];
-                if self.header_bytes == 4 {
-                    self.body_left = u32::from_be_bytes(self.header) as usize;
-                }
-            } else {
-                let taken = bytes.len().min(self.body_left);
-                self.body_left -= taken;
-                bytes = &bytes[taken..];
-            }
-            if self.header_bytes == 4 && self.body_left == 0 {
-                whole += 1;
-                self.header_bytes = 0;
-            }
-        }
-        whole
-    }
-}
-
 impl Connection {
     /// Creates a connection, which stays idle until the first [`Input::Tick`].
-    pub fn new(options: StartOptions) -> Self {
+    pub fn new(options: StartOptions, decoding: Decoding) -> Self {
+        let (hosts, settings) = (options.client.hosts.clone(), options.settings);
+        let mut client = Client::new(now_ms(), options.client);
+        client.set_resolved_servers(now_ms(), hosts, options.addresses);
+        client.set_client_side_expiry(settings.has_client_side_expiry);
+        client.set_request_timeout_ms(settings.request_timeout_ms);
         Self {
-            client: Client::new(now_ms(), options.client),
+            client,
             has_tls_failed: false,
-            protection: options.protection,
+            settings,
+            decoding,
+            probe: None,
             link: None,
             deliveries: Batch::default(),
             lines: Vec::new(),
             blocking_tasks: Vec::new(),
             is_closed: false,
-            initial_addresses: Some(options.addresses),
         }
     }
 
-    /// Replaces the list of servers.
-    pub fn set_servers(&mut self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
-        self.initial_addresses = None;
-        self.client.set_resolved_servers(now_ms(), hosts, addresses);
+    /// Fails the outstanding requests and begins to close the session, unless that has been done.
+    pub fn close(&mut self) {
+        self.drain();
+        self.decoding = Decoding::Closing;
+        self.client.close(now_ms(), PendingRequests::Fail);
+        self.drain();
+    }
+
+    /// Continues the search for a read-write server.
+    pub fn poll_probe(&mut self) {
+        if let Some(is_read_write) = self.probe.as_mut().and_then(Probe::poll) {
+            self.probe = None;
+            self.handle(Input::Probed { is_read_write });
+        }
+    }
+
+    /// See [`Client::remove_watches`]. Here a local removal completes, too.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn remove_watches(
+        &mut self,
+        tag: u64,
+        path: &[u8],
+        which: WatchesToRemove,
+        watcher: Option<WatcherId>,
+        is_local: bool,
+    ) -> Result<(), SubmitError> {
+        self.client.remove_watches(now_ms(), tag, path, which, watcher, is_local)?;
+        if is_local {
+            let (op, error) = (OpCode::CHECK_WATCHES, ErrorCode::OK);
+            let completion = Completion { tag, op, xid: 0, error, zxid: -1, body: &[] };
+            self.deliveries.push(Delivery::Completed(completion));
+        }
+        Ok(())
     }
 
     /// Passes an input to the client and carries out its outputs.
@@ -234,7 +229,6 @@ impl Connection {
     pub fn finish_task(&mut self, result: TaskResult) {
         match result {
             TaskResult::Addresses(addresses) => self.handle(Input::Resolved(addresses)),
-            TaskResult::IsReadWrite(is_read_write) => self.handle(Input::Probed { is_read_write }),
             TaskResult::Login(step) => {
                 self.handle(Input::Sasl(step.as_input()));
                 if let LoginStep::Failed(lines) = step {
@@ -249,26 +243,37 @@ impl Connection {
     /// Carries out the outputs of the client. The loop ends because the client waits once it has
     /// tried all servers.
     pub fn drain(&mut self) {
-        while let Some(output) = self.client.poll() {
+        self.carry_out(false);
+    }
+
+    /// Decodes the next message that has any effect, if there is one.
+    pub fn decode_next(&mut self) {
+        self.carry_out(true);
+    }
+
+    fn carry_out(&mut self, mut decodes_one: bool) {
+        loop {
+            let decodes = std::mem::take(&mut decodes_one) || self.decoding != Decoding::Stepwise;
+            let output = match if decodes { self.client.poll() } else { self.client.poll_decoded() }
+            {
+                None => return,
+                Some(Output::Watch(_) | Output::Session(_))
+                    if self.decoding == Decoding::Closing =>
+                {
+                    continue;
+                }
+                Some(output) => output,
+            };
             let Some(output) = self.deliveries.take_output(output) else { continue };
             match output {
                 Output::Resolve(hosts) => {
-                    match self.initial_addresses.take_if(|addresses| addresses.len() == hosts.len())
-                    {
-                        Some(addresses) => self.client.handle(now_ms(), Input::Resolved(addresses)),
-                        None => self.blocking_tasks.push(BlockingTask::Resolve(hosts.to_vec())),
-                    }
+                    self.blocking_tasks.push(BlockingTask::Resolve(hosts.to_vec()))
                 }
                 Output::Connect(address) => {
                     self.has_tls_failed = false;
                     match connect(address) {
                         Ok(stream) => {
-                            self.link = Some(Link {
-                                stream,
-                                is_connecting: true,
-                                frames: Frames::default(),
-                                tls: None,
-                            })
+                            self.link = Some(Link { stream, is_connecting: true, tls: None })
                         }
                         Err(error) => self.report_link_down(&error),
                     }
@@ -279,27 +284,34 @@ impl Connection {
                     if let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link {
                         tls.close(stream);
                     }
-                    self.link = None;
+                    self.drop_link();
                 }
                 Output::Probe(address) => {
-                    self.blocking_tasks.push(BlockingTask::Probe(address, self.protection.clone()))
+                    let host = self.client.host_of(address);
+                    self.probe = Probe::start(address, &host, self.settings.tls.as_ref()).ok();
+                    if self.probe.is_none() {
+                        self.client.handle(now_ms(), Input::Probed { is_read_write: false });
+                    }
                 }
                 Output::Log(level, text) => self.lines.push((level, lines::function(&text), text)),
                 Output::Closed => self.is_closed = true,
-                Output::StartTls(_) => self.start_tls(),
+                Output::StartTls(server) => self.start_tls(server),
                 Output::SaslStart(server) => {
                     let own = self
                         .link
                         .as_ref()
                         .and_then(|link| link.stream.local_addr().ok())
                         .unwrap_or(server);
-                    if let Protection::Sasl(client) = &self.protection {
-                        self.blocking_tasks
-                            .push(BlockingTask::StartLogin(client.clone(), [own, server]));
+                    if let Some(client) = &self.settings.sasl {
+                        self.blocking_tasks.push(BlockingTask::StartLogin(
+                            client.clone(),
+                            self.client.host_of(server),
+                            [own, server],
+                        ));
                     }
                 }
                 Output::SaslToken(token) => {
-                    if let Protection::Sasl(client) = &self.protection {
+                    if let Some(client) = &self.settings.sasl {
                         self.blocking_tasks
                             .push(BlockingTask::GoOnWithLogin(client.clone(), token.to_vec()));
                     }
@@ -311,18 +323,18 @@ impl Connection {
     }
 
     /// Begins the TLS handshake. [`Self::flush`] sends its first message.
-    fn start_tls(&mut self) {
-        let (Some(link), Protection::Tls(certificates)) = (&mut self.link, &self.protection) else {
+    fn start_tls(&mut self, server: SocketAddr) {
+        let (Some(link), Some(config)) = (&mut self.link, &self.settings.tls) else {
             return;
         };
-        match TlsLayer::connect(certificates) {
+        match TlsLayer::connect(config, &self.client.host_of(server)) {
             Ok(tls) => link.tls = Some(Box::new(tls)),
             Err(error) => self.report_link_down(&error),
         }
     }
 
     fn report_link_down(&mut self, error: &io::Error) {
-        self.link = None;
+        self.drop_link();
         self.has_tls_failed = tls::is_tls(error);
         let errno = error.raw_os_error().unwrap_or(0);
         // Apache's C client logs the text of `strerror`, without the suffix that Rust adds.
@@ -335,6 +347,10 @@ impl Connection {
     }
 
     fn link_down(&mut self, error: &io::Error) {
+        // What arrived before the end still counts, such as the news that the session has expired.
+        while self.client.has_message() {
+            self.decode_next();
+        }
         self.report_link_down(error);
         self.drain();
     }
@@ -349,9 +365,10 @@ impl Connection {
         self.link.as_ref().is_some_and(|link| link.is_connecting)
     }
 
-    /// Closes the socket without informing the client.
+    /// Closes the sockets without informing the client.
     pub fn drop_link(&mut self) {
         self.link = None;
+        self.probe = None;
     }
 
     /// Writes as much as the socket accepts and returns whether everything was written. Errors are
@@ -401,85 +418,61 @@ impl Connection {
         }
     }
 
-    /// Reads once and returns the number of messages that were completed.
-    pub fn receive(&mut self, buffer: &mut ReadBuffer) -> usize {
-        let Some(link) = &mut self.link else { return 0 };
+    /// Reads once.
+    pub fn receive(&mut self, buffer: &mut ReadBuffer) {
+        let Some(link) = &mut self.link else { return };
         match link.stream.read(&mut buffer.0) {
-            Ok(0) => {
-                self.link_down(&io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    "server closed the connection",
-                ));
-                0
-            }
+            Ok(0) => self.link_down(&closed_by_server()),
             Ok(count) => {
-                let messages = if link.tls.is_some() {
-                    self.receive_tls(&buffer.0[..count])
+                if link.tls.is_some() {
+                    self.receive_tls(&buffer.0[..count]);
                 } else {
-                    let messages = link.frames.count(&buffer.0[..count]);
                     self.handle(Input::Received(&buffer.0[..count]));
-                    messages
-                };
+                }
                 if count == buffer.0.len() && count < MOST_READ_BYTES {
                     buffer.0.resize(count * 4, 0);
                 }
-                messages
             }
             Err(error)
                 if matches!(
                     error.kind(),
                     io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) =>
-            {
-                0
-            }
-            Err(error) => {
-                self.link_down(&error);
-                0
-            }
+                ) => {}
+            Err(error) => self.link_down(&error),
         }
     }
 
-    /// Decrypts received bytes and returns the number of messages that were completed. A part of
-    /// the handshake counts as one, since it is no failed attempt to read.
-    fn receive_tls(&mut self, received: &[u8]) -> usize {
-        let Some(Link { stream, frames, tls: Some(tls), .. }) = &mut self.link else { return 0 };
+    fn receive_tls(&mut self, received: &[u8]) {
+        let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link else { return };
         let was_open = tls.is_open();
         let mut plain = Vec::new();
-        let outcome = tls.receive(received, &mut plain);
-        if let Err(error) = outcome {
+        if let Err(error) = tls.receive(received, &mut plain) {
             // The alert tells the server why it is refused.
             let _ = tls.flush(stream);
-            self.link_down(&error);
-            return 0;
+            return self.link_down(&error);
         }
-        let (is_open, has_ended, mut messages) =
-            (tls.is_open(), tls.has_ended(), frames.count(&plain));
-        if !was_open {
-            messages += 1;
-            if is_open {
-                self.handle(Input::TlsUp);
-            }
+        let has_ended = tls.has_ended();
+        if !was_open && tls.is_open() {
+            self.handle(Input::TlsUp);
         }
         if !plain.is_empty() {
             self.handle(Input::Received(&plain));
         }
         self.flush();
         if has_ended && self.link.is_some() {
-            self.link_down(&io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "server closed the connection",
-            ));
+            self.link_down(&closed_by_server());
         }
-        messages
     }
 
     /// Returns the events and the time to wait for.
     pub fn wanted(&self) -> Interest {
-        let wait_ms = self
-            .client
-            .next_timer_ms()
-            .map_or(u64::from(u32::MAX), |due| due.saturating_sub(now_ms()));
+        let limits_ms = [
+            self.client.next_timer_ms().map(|due| due.saturating_sub(now_ms())),
+            self.probe.as_ref().map(|_| probe::POLL_MS),
+            // A request that its caller writes to the socket does not end the wait.
+            self.settings.request_timeout_ms.map(|timeout_ms| timeout_ms.get().into()),
+        ];
+        let wait_ms = limits_ms.into_iter().flatten().min().unwrap_or(u32::MAX.into());
         let Some(link) = &self.link else { return Interest { descriptor: -1, events: 0, wait_ms } };
         let has_encrypted = link.tls.as_ref().is_some_and(|tls| tls.has_unsent());
         let writes = link.is_connecting
@@ -493,78 +486,6 @@ impl Connection {
     }
 }
 
-/// Starts a non-blocking connection attempt.
-fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
-    // SAFETY: no pointers; the descriptor is owned from here on.
-    let socket = unsafe {
-        let socket =
-            libc::socket(family, libc::SOCK_STREAM | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC, 0);
-        if socket < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        OwnedFd::from_raw_fd(socket)
-    };
-    let stream = TcpStream::from(socket);
-    stream.set_nodelay(true)?;
-    // SAFETY: all of its members may be zero.
-    let mut raw: libc::sockaddr_storage = unsafe { std::mem::zeroed() };
-    let mut length = size_of_val(&raw) as libc::socklen_t;
-    // SAFETY: the storage has room for every address, and `connect` gets its length.
-    let failed = unsafe {
-        resolve::write_address(address, (&raw mut raw).cast(), &mut length);
-        libc::connect(stream.as_raw_fd(), (&raw const raw).cast(), length) != 0
-    };
-    if failed {
-        let error = io::Error::last_os_error();
-        if error.raw_os_error() != Some(libc::EINPROGRESS) {
-            return Err(error);
-        }
-    }
-    Ok(stream)
-}
-
-/// Asks a server whether it accepts writes.
-fn probe(address: SocketAddr, protection: &Protection) -> io::Result<bool> {
-    let mut stream = TcpStream::connect_timeout(&address, PROBE_STEP)?;
-    stream.set_read_timeout(Some(PROBE_STEP))?;
-    stream.set_write_timeout(Some(PROBE_STEP))?;
-    let Protection::Tls(certificates) = protection else {
-        stream.write_all(b"isro")?;
-        let mut answer = [0; 2];
-        stream.read_exact(&mut answer)?;
-        return Ok(answer == *b"rw");
-    };
-    let mut tls = TlsLayer::connect(certificates)?;
-    let (mut buffer, mut answer, mut is_asked) = ([0; 4096], Vec::new(), false);
-    while answer.len() < 2 {
-        if tls.is_open() && !std::mem::replace(&mut is_asked, true) {
-            tls.write(&mut stream, b"isro")?;
-        }
-        tls.flush(&mut stream)?;
-        let count = stream.read(&mut buffer)?;
-        if count == 0 {
-            return Ok(false);
-        }
-        tls.receive(&buffer[..count], &mut answer)?;
-    }
-    Ok(answer.starts_with(b"rw"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_are_counted_however_they_are_cut() {
-        let stream = [&[0, 0, 0, 2, 1, 2][..], &[0, 0, 0, 0], &[0, 0, 0, 1, 9], &[0, 0]].concat();
-        for step in 1..=stream.len() {
-            let mut frames = Frames::default();
-            assert_eq!(
-                stream.chunks(step).map(|chunk| frames.count(chunk)).sum::<usize>(),
-                3,
-                "cut into {step}"
-            );
-        }
-    }
+fn closed_by_server() -> io::Error {
+    io::Error::new(io::ErrorKind::UnexpectedEof, "server closed the connection")
 }

@@ -1,11 +1,11 @@
 //! Loads libraries of the system when they are needed, so that programs without TLS and SASL carry
-//! and need none of them.
+//! and need none of them. A copy that is linked into the program comes first, see `linked.h`.
 
 use std::ffi::{CStr, c_void};
 
 /// Defines a structure with functions of a library by their own names.
 macro_rules! system_library {
-    ($(#[$documentation:meta])* $name:ident: $files:expr, $package:expr, { $($function:ident: $type:ty,)* }) => {
+    ($(#[$documentation:meta])* $name:ident: $linked:ident, $files:expr, $package:expr, { $($function:ident: $type:ty,)* }) => {
         $(#[$documentation])*
         #[allow(non_snake_case, reason = "the library's own names")]
         pub struct $name {
@@ -20,11 +20,27 @@ macro_rules! system_library {
             }
 
             fn load() -> Result<Self, String> {
-                let library = $crate::dynamic::open($files).map_err(|error| format!("{error}; install {}", $package))?;
+                unsafe extern "C" {
+                    fn $linked(name: *const std::ffi::c_char) -> *mut std::ffi::c_void;
+                }
+                let linked = |name: &std::ffi::CStr| {
+                    // SAFETY: it only compares the name.
+                    let function = unsafe { $linked(name.as_ptr()) };
+                    if function.is_null() { Err(format!("{name:?} is not linked in")) } else { Ok(function) }
+                };
+                // All functions must come from the same copy.
+                Self::find(&linked).or_else(|unlinked| {
+                    let library = $crate::dynamic::open($files)
+                        .map_err(|error| format!("{unlinked}, and {error}; install {}", $package))?;
+                    Self::find(&|name| $crate::dynamic::function(library, name))
+                })
+            }
+
+            fn find(find: &dyn Fn(&std::ffi::CStr) -> Result<*mut std::ffi::c_void, String>) -> Result<Self, String> {
                 Ok(Self {
                     $($function: {
                         let name = concat!(stringify!($function), "\0");
-                        let function = $crate::dynamic::function(library, std::ffi::CStr::from_bytes_with_nul(name.as_bytes()).unwrap_or(c""))?;
+                        let function = find(std::ffi::CStr::from_bytes_with_nul(name.as_bytes()).unwrap_or(c""))?;
                         // SAFETY: the function has this type in the library's header, which its
                         // SONAME fixes.
                         unsafe { std::mem::transmute::<*mut std::ffi::c_void, $type>(function) }

@@ -1,7 +1,7 @@
 //! The interface between the C functions and the client state machine. It is implemented by threads
 //! (`capi/mt`) and by the application's event loop (`single.rs`).
 
-use oxkeeper_client::{HostPort, Operation, State, SubmitError, WatcherId, WatchesToRemove};
+use oxkeeper_client::{HostPort, Operation, SubmitError, WatcherId, WatchesToRemove};
 use std::ffi::c_int;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub trait Engine: Send + Sync {
     /// As there.
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError>;
 
-    /// See [`oxkeeper_client::Client::remove_watches`].
+    /// See [`crate::connection::Connection::remove_watches`].
     ///
     /// # Errors
     /// As there.
@@ -36,9 +36,6 @@ pub trait Engine: Send + Sync {
     /// As there.
     fn add_auth(&self, tag: u64, scheme: &[u8], credentials: &[u8]) -> Result<(), SubmitError>;
 
-    /// Queues the successful completion of a request that needed no server.
-    fn complete_locally(&self, tag: u64);
-
     /// Starts the delivery of callbacks for the new handle.
     ///
     /// # Errors
@@ -48,22 +45,18 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
-    /// Closes the session and stops the engine. Fails outstanding requests before it returns, or
-    /// after the current callback if called from one.
-    fn close(&self, handle: &Arc<Handle>) -> c_int;
+    /// Implements `zookeeper_close`, also a repeated one. [`Handle::release`] follows the last
+    /// callback: before this returns, or later if a callback has called it.
+    fn close(&self, handle: &Arc<Handle>);
 
     /// Replaces the list of servers. `addresses` has one entry for each host.
-    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>);
+    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int;
     /// See [`oxkeeper_client::Client::set_resolution_delay_ms`].
     fn set_resolution_delay_ms(&self, delay_ms: i64);
     /// See [`oxkeeper_client::Client::cycle_next_server`].
     fn cycle_next_server(&self);
     /// See [`oxkeeper_client::Client::set_default_watcher`].
     fn set_default_watcher(&self, watcher: WatcherId);
-    /// Returns the state of the session.
-    fn state(&self) -> State;
-    /// Returns the negotiated session timeout, or the requested one before the first connection.
-    fn session_timeout_ms(&self) -> i32;
     /// Returns the server of the current connection or of the last attempt.
     fn server(&self) -> Option<SocketAddr>;
 

@@ -49,8 +49,10 @@ codes! {
     ZNOTREADONLY = -119, "state-changing request is passed to read-only server";
     ZEPHEMERALONLOCALSESSION = -120, "attempt to create ephemeral node on a local session";
     ZNOWATCHER = -121, "the watcher couldn't be found";
+    ZREQUESTTIMEOUT = -122, "request timeout";
     ZRECONFIGDISABLED = -123, "attempts to perform a reconfiguration operation when reconfiguration feature is disable";
     ZSESSIONCLOSEDREQUIRESASLAUTH = -124, "session closed by server because client is required to do SASL authentication";
+    ZQUOTAEXCEEDED = -125, "quota exceeded";
     ZTHROTTLEDOP = -127, "Operation was throttled due to high load";
 }
 

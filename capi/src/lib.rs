@@ -4,22 +4,29 @@
 //! Each function checks its pointers and submits a request to the client state machine
 //! (`oxkeeper-client`); replies and events come back as callbacks. No lock is held during a
 //! callback, and no input may cause a panic, which would abort the application.
+//! Callbacks may throw C++ exceptions or end their thread, so the functions on their way are
+//! `extern "C-unwind"`.
 
 pub mod arguments;
 pub mod completion;
 pub mod connection;
 pub mod constants;
+pub mod delivery;
 mod dynamic;
 pub mod engine;
 mod environment;
 pub mod errors;
 pub mod handle;
+pub mod init;
+pub mod lifecycle;
 mod lines;
 pub mod lock;
 pub mod log;
 #[macro_use]
 pub mod memory;
 pub mod multi;
+pub mod options;
+mod probe;
 #[rustfmt::skip]
 #[expect(non_snake_case, reason = "names of C")]
 pub mod records;
@@ -27,13 +34,15 @@ pub mod requests;
 pub mod resolve;
 pub mod sasl;
 pub mod single;
+mod socket;
+pub mod status;
 pub mod sync;
 pub mod tls;
 pub mod vectors;
 pub mod watchers;
 
 /// Defines the exported functions that differ between the two libraries: those that make a handle,
-/// and `log_message`. `$make` is a [`handle::MakeEngine`], `$log` a function of [`log::variadic`].
+/// and `log_message`. `$make` is a [`init::MakeEngine`], `$log` a function of [`log::variadic`].
 #[macro_export]
 macro_rules! shell {
     (threaded: $threaded:expr, make: $make:path, log: $log:path) => {
@@ -42,11 +51,11 @@ macro_rules! shell {
         /// # Safety
         /// As the header says: valid or null pointers.
         #[unsafe(no_mangle)]
-        pub unsafe extern "C" fn zookeeper_init(
+        pub unsafe extern "C-unwind" fn zookeeper_init(
             host: *const std::ffi::c_char,
             watcher: $crate::watchers::WatcherFn,
             recv_timeout: std::ffi::c_int,
-            client_id: *const $crate::handle::ClientId,
+            client_id: *const $crate::status::ClientId,
             context: *mut std::ffi::c_void,
             flags: std::ffi::c_int,
         ) -> *mut $crate::handle::Handle {
@@ -59,21 +68,21 @@ macro_rules! shell {
         /// # Safety
         /// As the header says: valid or null pointers.
         #[unsafe(no_mangle)]
-        pub unsafe extern "C" fn zookeeper_init2(
+        pub unsafe extern "C-unwind" fn zookeeper_init2(
             host: *const std::ffi::c_char,
             watcher: $crate::watchers::WatcherFn,
             recv_timeout: std::ffi::c_int,
-            client_id: *const $crate::handle::ClientId,
+            client_id: *const $crate::status::ClientId,
             context: *mut std::ffi::c_void,
             flags: std::ffi::c_int,
             log_callback: $crate::log::LogCallback,
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
-            let protection = $crate::handle::InitProtection::None;
+            let initialiser = $crate::options::Initialiser::Plain(log_callback);
             let arguments =
-                $crate::handle::InitArguments { host, watcher, timeout_ms, client_id, context, flags, log_callback, protection };
+                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
             // SAFETY: the caller's promise.
-            unsafe { $crate::handle::init(&arguments, $threaded, $make) }
+            unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
 
         /// See `zookeeper.h`.
@@ -81,21 +90,21 @@ macro_rules! shell {
         /// # Safety
         /// As the header says: valid or null pointers.
         #[unsafe(no_mangle)]
-        pub unsafe extern "C" fn zookeeper_init_ssl(
+        pub unsafe extern "C-unwind" fn zookeeper_init_ssl(
             host: *const std::ffi::c_char,
             cert: *const std::ffi::c_char,
             watcher: $crate::watchers::WatcherFn,
             recv_timeout: std::ffi::c_int,
-            client_id: *const $crate::handle::ClientId,
+            client_id: *const $crate::status::ClientId,
             context: *mut std::ffi::c_void,
             flags: std::ffi::c_int,
         ) -> *mut $crate::handle::Handle {
-            let (timeout_ms, log_callback) = (recv_timeout, None);
-            let protection = $crate::handle::InitProtection::Tls(cert);
+            let timeout_ms = recv_timeout;
+            let initialiser = $crate::options::Initialiser::Tls(cert);
             let arguments =
-                $crate::handle::InitArguments { host, watcher, timeout_ms, client_id, context, flags, log_callback, protection };
+                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
             // SAFETY: the caller's promise.
-            unsafe { $crate::handle::init(&arguments, $threaded, $make) }
+            unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
 
         /// See `zookeeper.h`.
@@ -103,22 +112,46 @@ macro_rules! shell {
         /// # Safety
         /// As the header says: valid or null pointers.
         #[unsafe(no_mangle)]
-        pub unsafe extern "C" fn zookeeper_init_sasl(
+        pub unsafe extern "C-unwind" fn zookeeper_init_sasl(
             host: *const std::ffi::c_char,
             watcher: $crate::watchers::WatcherFn,
             recv_timeout: std::ffi::c_int,
-            client_id: *const $crate::handle::ClientId,
+            client_id: *const $crate::status::ClientId,
             context: *mut std::ffi::c_void,
             flags: std::ffi::c_int,
             log_callback: $crate::log::LogCallback,
             sasl_params: *mut $crate::sasl::SaslParams,
         ) -> *mut $crate::handle::Handle {
             let timeout_ms = recv_timeout;
-            let protection = $crate::handle::InitProtection::Sasl(sasl_params.cast_const());
+            let initialiser = $crate::options::Initialiser::Sasl(log_callback, sasl_params);
             let arguments =
-                $crate::handle::InitArguments { host, watcher, timeout_ms, client_id, context, flags, log_callback, protection };
+                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
             // SAFETY: the caller's promise.
-            unsafe { $crate::handle::init(&arguments, $threaded, $make) }
+            unsafe { $crate::init::init(&arguments, $threaded, $make) }
+        }
+
+        /// See `zookeeper_ext.h`.
+        ///
+        /// # Safety
+        /// As the header says: valid or null pointers.
+        #[unsafe(no_mangle)]
+        pub unsafe extern "C-unwind" fn zookeeper_init_ext(
+            host: *const std::ffi::c_char,
+            watcher: $crate::watchers::WatcherFn,
+            recv_timeout: std::ffi::c_int,
+            client_id: *const $crate::status::ClientId,
+            context: *mut std::ffi::c_void,
+            flags: std::ffi::c_int,
+            options: *const $crate::options::ExtOptions,
+            error: *mut std::ffi::c_char,
+            error_len: std::ffi::c_int,
+        ) -> *mut $crate::handle::Handle {
+            let timeout_ms = recv_timeout;
+            let initialiser = $crate::options::Initialiser::Extended { options, error, error_len };
+            let arguments =
+                $crate::init::InitArguments { host, watcher, timeout_ms, client_id, context, flags, initialiser };
+            // SAFETY: the caller's promise.
+            unsafe { $crate::init::init(&arguments, $threaded, $make) }
         }
 
         /// See `zookeeper_log.h`. Jumps to the variadic C function with registers and stack
@@ -132,6 +165,10 @@ macro_rules! shell {
             std::arch::naked_asm!("b {}", sym $log);
             #[cfg(any(target_arch = "riscv64", target_arch = "riscv32"))]
             std::arch::naked_asm!("tail {}", sym $log);
+            #[cfg(target_arch = "s390x")]
+            std::arch::naked_asm!("jg {}", sym $log);
+            #[cfg(target_arch = "powerpc64")]
+            compile_error!("the C library does not support ppc64: Rust 1.88 has no assembly for it");
         }
     };
 }

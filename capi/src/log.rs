@@ -5,9 +5,9 @@ use std::ffi::{CString, c_char, c_int};
 use std::sync::atomic::Ordering;
 
 /// `log_callback_fn` of the header.
-pub type LogCallback = Option<unsafe extern "C" fn(message: *const c_char)>;
+pub type LogCallback = Option<unsafe extern "C-unwind" fn(message: *const c_char)>;
 
-unsafe extern "C" {
+unsafe extern "C-unwind" {
     fn oxkeeper_log_stream_set(stream: *mut libc::FILE);
     fn oxkeeper_log_stream() -> *mut libc::FILE;
     fn oxkeeper_log_message_mt(
@@ -121,7 +121,7 @@ pub extern "C" fn zoo_get_log_stream() -> *mut libc::FILE {
 /// The C functions that implement `log_message`, for `shell!`.
 pub mod variadic {
     use super::{LogCallback, c_char, c_int};
-    unsafe extern "C" {
+    unsafe extern "C-unwind" {
         /// Writes a line with the thread id.
         #[link_name = "oxkeeper_log_message_mt"]
         pub fn mt(

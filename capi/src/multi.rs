@@ -106,6 +106,7 @@ pub struct OpResult {
 }
 
 // Applications are compiled with this layout.
+#[cfg(target_pointer_width = "64")]
 const _: () = assert!(size_of::<Op>() == 72 && size_of::<OpResult>() == 32);
 
 /// The fields that the result of an operation has besides its return code.

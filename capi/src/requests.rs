@@ -43,7 +43,7 @@ fn submit_with(pending: Pending, submit: impl FnOnce(u64) -> Result<(), SubmitEr
 
 /// Returns the default watcher if the watch flag is set.
 pub fn flagged(zh: &Handle, watch: c_int) -> Option<WatcherId> {
-    (watch != 0).then(|| zh.default_watcher())
+    (watch != 0).then(|| zh.default_watcher.id())
 }
 
 /// Returns the id of a watcher function and its context.
@@ -116,7 +116,7 @@ unsafe fn start_create(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_acreate(
+pub unsafe extern "C-unwind" fn zoo_acreate(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -136,7 +136,7 @@ pub unsafe extern "C" fn zoo_acreate(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_acreate_ttl(
+pub unsafe extern "C-unwind" fn zoo_acreate_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -157,7 +157,7 @@ pub unsafe extern "C" fn zoo_acreate_ttl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_acreate2(
+pub unsafe extern "C-unwind" fn zoo_acreate2(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -177,7 +177,7 @@ pub unsafe extern "C" fn zoo_acreate2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_acreate2_ttl(
+pub unsafe extern "C-unwind" fn zoo_acreate2_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -198,7 +198,7 @@ pub unsafe extern "C" fn zoo_acreate2_ttl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_adelete(
+pub unsafe extern "C-unwind" fn zoo_adelete(
     zh: *mut Handle,
     path: *const c_char,
     version: c_int,
@@ -217,7 +217,7 @@ pub unsafe extern "C" fn zoo_adelete(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aexists(
+pub unsafe extern "C-unwind" fn zoo_aexists(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -241,7 +241,7 @@ pub unsafe extern "C" fn zoo_aexists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awexists(
+pub unsafe extern "C-unwind" fn zoo_awexists(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -266,7 +266,7 @@ pub unsafe extern "C" fn zoo_awexists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget(
+pub unsafe extern "C-unwind" fn zoo_aget(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -290,7 +290,7 @@ pub unsafe extern "C" fn zoo_aget(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awget(
+pub unsafe extern "C-unwind" fn zoo_awget(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -315,7 +315,7 @@ pub unsafe extern "C" fn zoo_awget(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_children(
+pub unsafe extern "C-unwind" fn zoo_aget_children(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -339,7 +339,7 @@ pub unsafe extern "C" fn zoo_aget_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awget_children(
+pub unsafe extern "C-unwind" fn zoo_awget_children(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -364,7 +364,7 @@ pub unsafe extern "C" fn zoo_awget_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_children2(
+pub unsafe extern "C-unwind" fn zoo_aget_children2(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -388,7 +388,7 @@ pub unsafe extern "C" fn zoo_aget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awget_children2(
+pub unsafe extern "C-unwind" fn zoo_awget_children2(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -413,7 +413,7 @@ pub unsafe extern "C" fn zoo_awget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_agetconfig(
+pub unsafe extern "C-unwind" fn zoo_agetconfig(
     zh: *mut Handle,
     watch: c_int,
     completion: DataFn,
@@ -429,7 +429,7 @@ pub unsafe extern "C" fn zoo_agetconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awgetconfig(
+pub unsafe extern "C-unwind" fn zoo_awgetconfig(
     zh: *mut Handle,
     watcher: WatcherFn,
     context: *mut c_void,
@@ -451,7 +451,7 @@ pub unsafe extern "C" fn zoo_awgetconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_areconfig(
+pub unsafe extern "C-unwind" fn zoo_areconfig(
     zh: *mut Handle,
     joining: *const c_char,
     leaving: *const c_char,
@@ -479,7 +479,7 @@ pub unsafe extern "C" fn zoo_areconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aset(
+pub unsafe extern "C-unwind" fn zoo_aset(
     zh: *mut Handle,
     path: *const c_char,
     buffer: *const c_char,
@@ -502,7 +502,7 @@ pub unsafe extern "C" fn zoo_aset(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_async(
+pub unsafe extern "C-unwind" fn zoo_async(
     zh: *mut Handle,
     path: *const c_char,
     completion: StringFn,
@@ -520,7 +520,7 @@ pub unsafe extern "C" fn zoo_async(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_acl(
+pub unsafe extern "C-unwind" fn zoo_aget_acl(
     zh: *mut Handle,
     path: *const c_char,
     completion: AclFn,
@@ -538,7 +538,7 @@ pub unsafe extern "C" fn zoo_aget_acl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aset_acl(
+pub unsafe extern "C-unwind" fn zoo_aset_acl(
     zh: *mut Handle,
     path: *const c_char,
     version: c_int,
@@ -592,7 +592,7 @@ pub unsafe fn with_multi(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_amulti(
+pub unsafe extern "C-unwind" fn zoo_amulti(
     zh: *mut Handle,
     count: c_int,
     ops: *const Op,
@@ -615,7 +615,7 @@ pub unsafe extern "C" fn zoo_amulti(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_add_auth(
+pub unsafe extern "C-unwind" fn zoo_add_auth(
     zh: *mut Handle,
     scheme: *const c_char,
     cert: *const c_char,
@@ -627,7 +627,7 @@ pub unsafe extern "C" fn zoo_add_auth(
     let (Some(zh), Some(scheme)) = (unsafe { (handle(zh), string(scheme)) }) else {
         return ZBADARGUMENTS;
     };
-    let state = zh.engine.state().code();
+    let state = zh.common.status.state();
     // Rejected while disconnected (state 0), as in Apache's C client: applications rely on this to
     // retry (ZOOKEEPER-800).
     if state <= 0 {
@@ -670,13 +670,7 @@ fn start_removal(
     pending: Pending,
 ) -> c_int {
     let Some(which) = watches_to_remove(kind) else { return ZNOWATCHER };
-    submit_with(pending, |tag| {
-        zh.engine.remove_watches(tag, path, which, watcher, is_local)?;
-        if is_local {
-            zh.engine.complete_locally(tag);
-        }
-        Ok(())
-    })
+    submit_with(pending, |tag| zh.engine.remove_watches(tag, path, which, watcher, is_local))
 }
 
 /// See `zookeeper.h`.
@@ -684,7 +678,7 @@ fn start_removal(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aremove_watches(
+pub unsafe extern "C-unwind" fn zoo_aremove_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -708,7 +702,7 @@ pub unsafe extern "C" fn zoo_aremove_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aremove_all_watches(
+pub unsafe extern "C-unwind" fn zoo_aremove_all_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -729,7 +723,7 @@ pub unsafe extern "C" fn zoo_aremove_all_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aadd_watch(
+pub unsafe extern "C-unwind" fn zoo_aadd_watch(
     zh: *mut Handle,
     path: *const c_char,
     mode: AddMode,
@@ -753,7 +747,7 @@ pub unsafe extern "C" fn zoo_aadd_watch(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_awho_am_i(
+pub unsafe extern "C-unwind" fn zoo_awho_am_i(
     zh: *mut Handle,
     completion: ClientInfoFn,
     data: *const c_void,
@@ -768,7 +762,7 @@ pub unsafe extern "C" fn zoo_awho_am_i(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_ephemerals(
+pub unsafe extern "C-unwind" fn zoo_aget_ephemerals(
     zh: *mut Handle,
     prefix: *const c_char,
     completion: StringsFn,
@@ -778,7 +772,7 @@ pub unsafe extern "C" fn zoo_aget_ephemerals(
     let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else {
         return ZBADARGUMENTS;
     };
-    start(zh, &Operation::GetEphemerals { prefix }, Callback::Strings(completion), data)
+    start(zh, &Operation::GetEphemerals { prefix }, Callback::Paths(completion), data)
 }
 
 /// See `zookeeper_ext.h`.
@@ -786,7 +780,7 @@ pub unsafe extern "C" fn zoo_aget_ephemerals(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_aget_all_children_number(
+pub unsafe extern "C-unwind" fn zoo_aget_all_children_number(
     zh: *mut Handle,
     path: *const c_char,
     completion: NumberFn,

@@ -1,6 +1,7 @@
 //! SASL through the system's Cyrus library, as in Apache's C client. The application has
 //! initialised that library, and its callbacks give user and password.
 
+use crate::arguments::owned_string;
 use crate::dynamic::system_library;
 use crate::errors::ZSYSTEMERROR;
 use crate::lock::Mutex;
@@ -13,7 +14,6 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
-use std::sync::PoisonError;
 
 const OK: c_int = 0;
 const CONTINUE: c_int = 1;
@@ -34,10 +34,10 @@ type Pointer = *mut c_void;
 
 system_library! {
     /// Cyrus SASL 2.
-    Cyrus: &[c"libsasl2.so.2", c"libsasl2.so.3"], "libsasl2-2 (Debian, Ubuntu) or cyrus-sasl-lib (Fedora, Red Hat)", {
+    Cyrus: oxkeeper_linked_cyrus, &[c"libsasl2.so.2", c"libsasl2.so.3"], "libsasl2-2 (Debian, Ubuntu) or cyrus-sasl-lib (Fedora, Red Hat)", {
         sasl_client_new: unsafe extern "C" fn(*const c_char, *const c_char, *const c_char, *const c_char, *const SaslCallback, c_uint, *mut Pointer) -> c_int,
-        sasl_client_start: unsafe extern "C" fn(Pointer, *const c_char, Pointer, *mut *const c_char, *mut c_uint, *mut *const c_char) -> c_int,
-        sasl_client_step: unsafe extern "C" fn(Pointer, *const c_char, c_uint, Pointer, *mut *const c_char, *mut c_uint) -> c_int,
+        sasl_client_start: unsafe extern "C-unwind" fn(Pointer, *const c_char, Pointer, *mut *const c_char, *mut c_uint, *mut *const c_char) -> c_int,
+        sasl_client_step: unsafe extern "C-unwind" fn(Pointer, *const c_char, c_uint, Pointer, *mut *const c_char, *mut c_uint) -> c_int,
         sasl_dispose: unsafe extern "C" fn(*mut Pointer),
         sasl_errstring: unsafe extern "C" fn(c_int, *const c_char, *mut *const c_char) -> *const c_char,
         sasl_errdetail: unsafe extern "C" fn(Pointer) -> *const c_char,
@@ -65,7 +65,7 @@ pub struct SaslParams {
 
 /// `zoo_sasl_password_callback_t`
 pub type PasswordCallback = Option<
-    unsafe extern "C" fn(
+    unsafe extern "C-unwind" fn(
         content: *const c_char,
         content_len: usize,
         context: *mut c_void,
@@ -121,6 +121,8 @@ pub struct SaslClient {
     cyrus: &'static Cyrus,
     service: Option<CString>,
     host: Option<CString>,
+    /// Whether a missing `host` stands for the server's name instead of its address.
+    uses_host_name: bool,
     mechanisms: Option<CString>,
     callbacks: *const SaslCallback,
     /// The `sasl_conn_t` of the present connection, or null.
@@ -148,7 +150,7 @@ impl fmt::Debug for SaslClient {
 
 impl Drop for SaslClient {
     fn drop(&mut self) {
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = self.connection.lock();
         if !connection.0.is_null() {
             // SAFETY: the connection is valid and not used any more.
             unsafe { (self.cyrus.sasl_dispose)(&mut connection.0) };
@@ -171,28 +173,42 @@ impl SaslClient {
     /// The pointers are null or valid, and the callbacks stay so until the handle is closed.
     pub unsafe fn new(parameters: &SaslParams) -> Result<Self, String> {
         // SAFETY: the caller's promise.
-        let copy = |text: *const c_char| unsafe {
-            text.as_ref().map(|text| CStr::from_ptr(text).to_owned())
-        };
+        let copy = |text: *const c_char| unsafe { owned_string(text) };
         Ok(Self {
             cyrus: Cyrus::get()?,
             service: copy(parameters.service),
             host: copy(parameters.host),
+            uses_host_name: false,
             mechanisms: copy(parameters.mechlist),
             callbacks: parameters.callbacks,
             connection: Mutex::new(Conversation(ptr::null_mut())),
         })
     }
 
-    /// Begins a login on a new connection.
-    pub fn start(&self, local: SocketAddr, remote: SocketAddr) -> LoginStep {
+    /// Fills in a missing service and host as Java's client does.
+    pub fn with_java_defaults(mut self) -> Self {
+        self.service.get_or_insert_with(|| c"zookeeper".to_owned());
+        if self
+            .mechanisms
+            .as_ref()
+            .is_some_and(|list| list.as_bytes().eq_ignore_ascii_case(b"DIGEST-MD5"))
+        {
+            self.host.get_or_insert_with(|| c"zk-sasl-md5".to_owned());
+        }
+        self.uses_host_name = true;
+        self
+    }
+
+    /// Begins a login on a new connection to the server of this name.
+    pub fn start(&self, name: &str, local: SocketAddr, remote: SocketAddr) -> LoginStep {
         let place = |address: SocketAddr| {
             CString::new(format!("{};{}", address.ip(), address.port())).unwrap_or_default()
         };
         let (own, others) = (place(local), place(remote));
-        let number = CString::new(remote.ip().to_string()).unwrap_or_default();
-        let host = self.host.as_ref().unwrap_or(&number);
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let server = if self.uses_host_name { name.to_owned() } else { remote.ip().to_string() };
+        let server = CString::new(server).unwrap_or_default();
+        let host = self.host.as_ref().unwrap_or(&server);
+        let mut connection = self.connection.lock();
         let (mut token, mut length, mut mechanism) = (ptr::null(), 0, ptr::null());
         // SAFETY: all texts end with a NUL; the application's callbacks are valid.
         unsafe {
@@ -244,7 +260,7 @@ impl SaslClient {
 
     /// Continues with a token of the server.
     pub fn go_on(&self, received: &[u8]) -> LoginStep {
-        let connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = self.connection.lock();
         let (mut token, mut length) = (ptr::null(), 0);
         // SAFETY: the connection is valid, since each login begins with `start`.
         unsafe {
@@ -365,7 +381,7 @@ unsafe extern "C" fn get_name(
     OK
 }
 
-unsafe extern "C" fn get_password(
+unsafe extern "C-unwind" fn get_password(
     connection: Pointer,
     context: *mut c_void,
     id: c_int,
@@ -522,7 +538,7 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
         let realm_function = transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_realm);
         let name_function = transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_name);
         let password_function =
-            transmute::<unsafe extern "C" fn(_, _, _, _) -> c_int, Any>(get_password);
+            transmute::<unsafe extern "C-unwind" fn(_, _, _, _) -> c_int, Any>(get_password);
         [
             SaslCallback { id: GET_REALM, proc: Some(realm_function), context: copy(realm).cast() },
             SaslCallback { id: GET_USER, proc: Some(name_function), context: user },

@@ -1,26 +1,31 @@
 //! The engine of `libzookeeper_st`, without threads. The application waits for the events that
 //! `zookeeper_interest` returns and then calls `zookeeper_process`; callbacks run inside these
 //! functions and `zookeeper_close`.
+//!
+//! A callback may call any of them again, close the handle, or throw. So messages are decoded one at
+//! a time, as in Apache's C client, and whatever is not yet delivered stays in the handle.
 
 use crate::completion::Scratch;
-use crate::connection::{BlockingTask, Connection, READ, ReadBuffer, WRITE};
+use crate::connection::{Connection, Decoding, READ, ReadBuffer, WRITE};
 use crate::engine::{Engine, Interest};
 use crate::errors::{
     ZAUTHFAILED, ZBADARGUMENTS, ZCONNECTIONLOSS, ZINVALIDSTATE, ZNOTHING, ZOK, ZOPERATIONTIMEOUT,
     ZRUNTIMEINCONSISTENCY, ZSESSIONEXPIRED, ZSSLCONNECTIONERROR,
 };
-use crate::handle::{Common, Handle, StartOptions, now_ms};
-use crate::lock::{Mutex, MutexGuard};
+use crate::handle::{Common, Handle, now_ms};
+use crate::init::StartOptions;
+use crate::lifecycle::Stage;
+use crate::lock::Mutex;
 use oxkeeper_client::{
-    Batch, Completion, Delivery, HostPort, Input, Level, Operation, PendingRequests, State,
-    SubmitError, WatcherId, WatchesToRemove,
+    Batch, Delivery, HostPort, Input, Level, Operation, State, SubmitError, WatcherId,
+    WatchesToRemove,
 };
-use oxkeeper_proto::{ErrorCode, OpCode};
+use oxkeeper_proto::ErrorCode;
 use std::ffi::c_int;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The longest time that a close waits for the reply of the server, as in Apache's C client.
 const CLOSE_WAIT_MS: u64 = 4500;
@@ -31,34 +36,37 @@ pub struct Single {
     common: Arc<Common>,
     /// The number of nested calls of `interest`, `process` and `close`.
     depth: AtomicUsize,
-    /// Whether a callback has closed the handle.
-    must_close: AtomicBool,
-    /// The process that owns the session. A forked child has a copy of the handle.
-    process: u32,
 }
 
 struct Inner {
     connection: Connection,
+    /// How many of the connection's deliveries have been taken.
+    taken: usize,
     buffer: ReadBuffer,
     /// The latest time for the next call of `interest`.
     due_ms: Option<u64>,
 }
 
+/// Counts a call until it returns or an exception leaves it.
+struct Entered<'a>(&'a AtomicUsize);
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// Creates the engine, which connects at the first `zookeeper_interest`.
 ///
 /// # Errors
-/// Never fails. The result type is that of [`MakeEngine`](crate::handle::MakeEngine).
+/// Never fails. The result type is that of [`MakeEngine`](crate::init::MakeEngine).
 pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let common = options.common.clone();
-    let inner =
-        Inner { connection: Connection::new(options), buffer: ReadBuffer::default(), due_ms: None };
-    Ok(Box::new(Single {
-        inner: Mutex::new(inner),
-        common,
-        depth: AtomicUsize::new(0),
-        must_close: AtomicBool::new(false),
-        process: std::process::id(),
-    }))
+    let mut connection = Connection::new(options, Decoding::Stepwise);
+    // Without a thread, a lookup while connected would hold up pings and timers.
+    connection.client.set_resolution_delay_ms(-1);
+    let inner = Inner { connection, taken: 0, buffer: ReadBuffer::default(), due_ms: None };
+    Ok(Box::new(Single { inner: Mutex::new(inner), common, depth: AtomicUsize::new(0) }))
 }
 
 /// Returns the return code for a lost connection.
@@ -76,123 +84,226 @@ fn loss(connection: &Connection) -> c_int {
     }
 }
 
-impl Single {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic aborts the process, so no lock is ever poisoned.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+impl Inner {
+    /// Moves the next delivery, if there is one, into an empty batch.
+    fn take_delivery(&mut self, into: &mut Batch) {
+        let queue = &mut self.connection.deliveries;
+        if queue.len() == 1 {
+            std::mem::swap(queue, into);
+        } else if let Some(delivery) = queue.get(self.taken) {
+            into.push(delivery);
+            self.taken += 1;
+            if self.taken == queue.len() {
+                queue.clear();
+                self.taken = 0;
+            }
+        }
     }
 
-    /// Runs `act` under the lock, then writes the log lines and runs the blocking tasks without it.
+    /// Handles the timers, and returns the code for `zookeeper_interest`.
+    fn tick(&mut self) -> c_int {
+        let connection = &mut self.connection;
+        if let Some(late_ms) = self.due_ms.take().and_then(|due| now_ms().checked_sub(due))
+            && late_ms > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
+        {
+            let text = format!("Exceeded deadline by {late_ms}ms");
+            connection.lines.push((Level::Warn, c"zookeeper_interest", text));
+        }
+        // Leaving for a read-write server is no timeout.
+        connection.poll_probe();
+        let had_link = connection.has_link();
+        connection.handle(Input::Tick);
+        let is_lost = had_link && !connection.has_link();
+        match connection.client.state() {
+            State::Expired => ZSESSIONEXPIRED,
+            State::Lost if is_lost => ZOPERATIONTIMEOUT,
+            _ => ZOK,
+        }
+    }
+
+    /// Returns what the application has to wait for.
+    fn wanted(&mut self) -> Interest {
+        let connection = &mut self.connection;
+        connection.flush();
+        let mut wanted = connection.wanted();
+        // As in Apache's C client. The Node addon repeats its last wait after a failure.
+        let third_ms = connection.client.session_timeout_ms().max(0) as u64 / 3;
+        wanted.wait_ms = wanted.wait_ms.min(third_ms.max(1));
+        // The socket does not announce messages that have been read from it. It is writable,
+        // though, which also wakes a loop that ignores the wait.
+        if connection.client.has_message() {
+            wanted.events |= WRITE;
+        }
+        if connection.client.has_message() || !connection.deliveries.is_empty() {
+            wanted.wait_ms = 0;
+        }
+        self.due_ms = Some(now_ms() + wanted.wait_ms);
+        wanted
+    }
+
+    /// Writes to and reads from the socket, and returns the code for `zookeeper_process`.
+    fn transfer(&mut self, events: c_int) -> c_int {
+        let connection = &mut self.connection;
+        if !connection.has_link() {
+            return ZINVALIDSTATE;
+        }
+        let reads = events & READ != 0 && !connection.is_connecting();
+        let is_in_tls_handshake = connection.client.state() == State::TlsConnecting;
+        if events & WRITE != 0 {
+            if connection.is_connecting() {
+                connection.finish_connecting();
+            }
+            connection.flush();
+        }
+        if reads && !connection.client.has_message() {
+            connection.receive(&mut self.buffer);
+        }
+        if !connection.has_link() {
+            return loss(connection);
+        }
+        if reads && !is_in_tls_handshake && !connection.client.has_message() {
+            ZNOTHING
+        } else {
+            ZOK
+        }
+    }
+}
+
+impl Single {
+    /// Runs `act` under the lock, publishes the session, and writes the log lines without the lock.
     fn with<T>(&self, act: impl FnOnce(&mut Inner) -> T) -> T {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let result = act(&mut inner);
-        loop {
+        self.common.status.publish(&inner.connection.client);
+        if !inner.connection.lines.is_empty() {
             let lines = std::mem::take(&mut inner.connection.lines);
-            let blocking_tasks = std::mem::take(&mut inner.connection.blocking_tasks);
             drop(inner);
             for (level, function, text) in &lines {
                 self.common.log_client_line(*level, function, text);
             }
-            // The result of a task may cause one more, but never an endless chain.
-            if blocking_tasks.is_empty() {
-                return result;
-            }
-            let results: Vec<_> = blocking_tasks.iter().map(BlockingTask::run).collect();
-            inner = self.lock();
-            results.into_iter().for_each(|result| inner.connection.finish_task(result));
         }
+        result
     }
 
-    /// Runs callbacks until none is left.
-    fn deliver(&self, handle: &Handle) {
-        let mut scratch = Scratch::default();
-        let mut batch = Batch::default();
-        loop {
-            batch.clear();
-            std::mem::swap(&mut batch, &mut self.lock().connection.deliveries);
-            if batch.is_empty() {
-                return;
+    /// Submits a request and sends it. Within a callback, the outer call writes all requests at
+    /// once. A forked child writes nothing before it drives the handle.
+    fn request(
+        &self,
+        submit: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
+    ) -> Result<(), SubmitError> {
+        let sends =
+            self.depth.load(Ordering::Relaxed) == 0 && !self.common.lifecycle.is_inherited();
+        self.with(|inner| {
+            submit(&mut inner.connection)?;
+            if sends {
+                inner.connection.write_some();
             }
-            for delivery in batch.iter() {
-                if let Delivery::Session(event) = delivery {
-                    self.common.note_session(&event);
+            Ok(())
+        })
+    }
+
+    /// Runs the queued callbacks, and with `decodes` those of all received messages. Returns `rc`,
+    /// or the reason why a message has ended the connection.
+    fn deliver(&self, handle: &Handle, decodes: bool, mut rc: c_int) -> c_int {
+        let (mut scratch, mut batch) = (Scratch::default(), Batch::default());
+        let mut is_closed_on_loss = false;
+        while self.common.lifecycle.stage() != Stage::Closed {
+            batch.clear();
+            let has_more = self.with(|inner| {
+                let connection = &mut inner.connection;
+                if decodes && connection.deliveries.is_empty() && connection.has_link() {
+                    connection.decode_next();
+                    if !connection.has_link() && !connection.is_closed {
+                        rc = loss(connection);
+                    }
                 }
+                // Log lines come first, and their callback may throw or re-enter, too.
+                if !connection.lines.is_empty() {
+                    return true;
+                }
+                inner.take_delivery(&mut batch);
+                decodes && inner.connection.client.has_message()
+            });
+            let mut delivery = match batch.get(0) {
+                Some(delivery) => delivery,
+                None if has_more => continue,
+                None => break,
+            };
+            if is_closed_on_loss
+                && let Delivery::Completed(completion) = &mut delivery
+                && completion.error != ErrorCode::OK
+            {
+                completion.error = SubmitError::CLOSING;
             }
             // SAFETY: no lock is held, and the application calls from one thread.
-            unsafe { handle.deliver(&batch, &mut scratch) };
-        }
-    }
-
-    /// Runs a function that may invoke callbacks. The outermost call closes the handle if a
-    /// callback has asked for it.
-    fn outer(&self, handle: &Handle, act: impl FnOnce() -> c_int) -> c_int {
-        self.depth.fetch_add(1, Ordering::AcqRel);
-        let rc = act();
-        if self.depth.fetch_sub(1, Ordering::AcqRel) == 1
-            && self.must_close.swap(false, Ordering::AcqRel)
-        {
-            self.finish(handle);
+            unsafe { handle.deliver(delivery, &mut scratch) };
+            // Apache's C client fails the requests of a lost connection only after the watchers
+            // have run. That includes their own requests, and their close changes the code.
+            if matches!(delivery, Delivery::Session(event) if !event.state.is_connected()) {
+                is_closed_on_loss = self.common.lifecycle.stage() != Stage::Open;
+                let error = if rc == ZOPERATIONTIMEOUT { rc } else { ZCONNECTIONLOSS };
+                self.with(|inner| {
+                    inner.connection.client.fail_waiting(ErrorCode(error));
+                    inner.connection.drain();
+                });
+            }
         }
         rc
     }
 
-    /// Fails outstanding requests, closes the session and waits for the reply of the server.
-    fn finish(&self, handle: &Handle) {
-        self.depth.fetch_add(1, Ordering::AcqRel);
-        self.with(|inner| {
-            let connection = &mut inner.connection;
-            connection.client.close(now_ms(), PendingRequests::Fail);
-            connection.drain();
-            connection.flush();
-        });
-        self.deliver(handle);
+    /// Runs lookups and SASL steps, which occur only without an open connection. Call it after the
+    /// watchers have heard of that. The loop ends because a result leads to waiting for a server.
+    fn run_blocking_tasks(&self, handle: &Handle) {
+        while self.common.lifecycle.stage() == Stage::Open {
+            let Some(task) = self.inner.lock().connection.blocking_tasks.pop() else { return };
+            let result = task.run();
+            self.with(|inner| inner.connection.finish_task(result));
+            self.deliver(handle, false, ZOK);
+        }
+    }
+
+    /// Runs a function that may invoke callbacks, and tells it whether it is the outermost one.
+    /// That one completes a close. After an exception this is left to the next call.
+    fn enter<T>(&self, handle: &Arc<Handle>, act: impl FnOnce(bool) -> T) -> T {
+        self.common.lifecycle.adopt();
+        let is_outermost = self.depth.fetch_add(1, Ordering::Relaxed) == 0;
+        let _entered = Entered(&self.depth);
+        let result = act(is_outermost);
+        if is_outermost && self.common.lifecycle.stage() == Stage::Closing {
+            self.await_close_reply();
+            self.deliver(handle, false, ZOK);
+            handle.release();
+        }
+        result
+    }
+
+    fn await_close_reply(&self) {
         let give_up_ms = now_ms() + CLOSE_WAIT_MS;
         loop {
             let (is_closed, wanted) =
                 self.with(|inner| (inner.connection.is_closed, inner.connection.wanted()));
             let now = now_ms();
             if is_closed || now >= give_up_ms {
-                break;
+                return;
             }
-            let wait_ms = wanted.wait_ms.min(give_up_ms - now).min(1000) as c_int;
             let mut poll = libc::pollfd { fd: wanted.descriptor, events: libc::POLLIN, revents: 0 };
             if wanted.events & WRITE != 0 {
                 poll.events |= libc::POLLOUT;
             }
             // SAFETY: one valid structure; a descriptor of -1 is ignored.
-            unsafe { libc::poll(&mut poll, 1, wait_ms) };
+            unsafe { libc::poll(&mut poll, 1, wanted.wait_ms.min(give_up_ms - now) as c_int) };
             self.with(|inner| {
-                let Inner { connection, buffer, .. } = inner;
-                if poll.revents & libc::POLLOUT != 0 && connection.is_connecting() {
-                    connection.finish_connecting();
-                } else if poll.revents != 0 {
-                    connection.receive(buffer);
-                }
-                connection.handle(Input::Tick);
-                connection.flush();
+                inner.transfer(READ | WRITE);
+                inner.connection.handle(Input::Tick);
             });
         }
-        self.deliver(handle);
-        self.with(|inner| inner.connection.drop_link());
-        self.depth.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 impl Engine for Single {
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
-        if self.common.is_closing() {
-            return Err(SubmitError::Closing);
-        }
-        let is_within_callback = self.depth.load(Ordering::Acquire) != 0;
-        self.with(|inner| {
-            inner.connection.submit(tag, operation)?;
-            inner.connection.drain();
-            // Within a callback, the outer call writes all requests at once.
-            if !is_within_callback {
-                inner.connection.flush();
-            }
-            Ok(())
-        })
+        self.common.check_usable()?;
+        self.request(|connection| connection.submit(tag, operation))
     }
 
     fn remove_watches(
@@ -203,161 +314,90 @@ impl Engine for Single {
         watcher: Option<WatcherId>,
         is_local: bool,
     ) -> Result<(), SubmitError> {
-        self.with(|inner| {
-            inner.connection.client.remove_watches(
-                now_ms(),
-                tag,
-                path,
-                which,
-                watcher,
-                is_local,
-            )?;
-            inner.connection.drain();
-            inner.connection.flush();
-            Ok(())
-        })
+        self.request(|connection| connection.remove_watches(tag, path, which, watcher, is_local))
     }
 
     fn add_auth(&self, tag: u64, scheme: &[u8], credentials: &[u8]) -> Result<(), SubmitError> {
-        self.with(|inner| {
-            inner.connection.client.add_auth(now_ms(), tag, scheme, credentials)?;
-            inner.connection.drain();
-            inner.connection.flush();
-            Ok(())
-        })
+        self.request(|connection| connection.client.add_auth(now_ms(), tag, scheme, credentials))
     }
 
-    fn complete_locally(&self, tag: u64) {
-        let completion = Completion {
-            tag,
-            op: OpCode::CHECK_WATCHES,
-            xid: 0,
-            error: ErrorCode::OK,
-            zxid: -1,
-            body: &[],
-        };
-        self.lock().connection.deliveries.push(Delivery::Completed(completion));
-    }
-
-    fn close(&self, handle: &Arc<Handle>) -> c_int {
-        if self.process != std::process::id() {
-            self.with(|inner| inner.connection.drop_link());
-        } else if self.depth.load(Ordering::Acquire) != 0 {
-            self.must_close.store(true, Ordering::Release);
-        } else {
-            self.finish(handle);
+    fn close(&self, handle: &Arc<Handle>) {
+        self.common.lifecycle.begin_close();
+        if !self.common.lifecycle.is_owner() {
+            self.inner.lock().connection.drop_link();
+            return handle.release();
         }
+        // Sent at once, because a callback that closes may never return.
+        self.enter(handle, |_| {
+            self.with(|inner| {
+                inner.connection.close();
+                inner.connection.write_some();
+            });
+        });
+    }
+
+    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int {
+        self.with(|inner| {
+            let connection = &mut inner.connection;
+            connection.client.set_resolved_servers(now_ms(), hosts, addresses);
+            // A child must not say goodbye on its parent's TLS connection.
+            if self.common.lifecycle.is_inherited()
+                && connection.client.state() == State::NotConnected
+            {
+                connection.drop_link();
+            }
+            connection.drain();
+        });
         ZOK
     }
 
-    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
-        self.with(|inner| {
-            inner.connection.set_servers(hosts, addresses);
-            inner.connection.drain();
-        });
-    }
-
-    fn set_resolution_delay_ms(&self, delay_ms: i64) {
-        self.lock().connection.client.set_resolution_delay_ms(delay_ms);
-    }
+    /// The delay concerns lookups while connected, which this engine never makes.
+    fn set_resolution_delay_ms(&self, _: i64) {}
 
     fn cycle_next_server(&self) {
-        self.with(|inner| {
-            inner.connection.client.cycle_next_server();
-            inner.connection.drain();
-        });
+        self.inner.lock().connection.client.cycle_next_server();
     }
 
     fn set_default_watcher(&self, watcher: WatcherId) {
-        self.lock().connection.client.set_default_watcher(watcher);
-    }
-
-    fn state(&self) -> State {
-        self.lock().connection.client.state()
-    }
-
-    fn session_timeout_ms(&self) -> i32 {
-        self.lock().connection.client.session_timeout_ms()
+        self.inner.lock().connection.client.set_default_watcher(watcher);
     }
 
     fn server(&self) -> Option<SocketAddr> {
-        self.lock().connection.client.server()
+        self.inner.lock().connection.client.server()
     }
 
     fn interest(&self, handle: &Arc<Handle>) -> (c_int, Interest) {
-        let mut wanted = Interest::default();
-        let rc = self.outer(handle, || {
-            if self.common.is_closing() || self.state().is_over() {
-                return ZINVALIDSTATE;
+        self.enter(handle, |is_outermost| {
+            let rc =
+                if self.common.status.state() < 0 { ZINVALIDSTATE } else { self.with(Inner::tick) };
+            if is_outermost || !matches!(rc, ZOK | ZINVALIDSTATE) {
+                self.deliver(handle, false, rc);
             }
-            let rc = self.with(|inner| {
-                let connection = &mut inner.connection;
-                if let Some(late_ms) = inner.due_ms.take().and_then(|due| now_ms().checked_sub(due))
-                    && late_ms
-                        > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
-                {
-                    connection.lines.push((
-                        Level::Warn,
-                        c"zookeeper_interest",
-                        format!("Exceeded deadline by {late_ms}ms"),
-                    ));
-                }
-                let had_link = connection.has_link();
-                connection.handle(Input::Tick);
-                connection.flush();
-                if had_link && !connection.has_link() && connection.client.state() == State::Lost {
-                    ZOPERATIONTIMEOUT
+            self.run_blocking_tasks(handle);
+            let is_last_call = is_outermost && self.common.lifecycle.stage() != Stage::Open;
+            (
+                rc,
+                if rc == ZOK && !is_last_call {
+                    self.with(Inner::wanted)
                 } else {
-                    ZOK
-                }
-            });
-            self.deliver(handle);
-            // Callbacks may have submitted requests.
-            self.with(|inner| {
-                inner.connection.flush();
-                wanted = inner.connection.wanted();
-                inner.due_ms = Some(now_ms() + wanted.wait_ms);
-            });
-            if rc != ZOK {
-                wanted = Interest::default();
-            }
-            rc
-        });
-        (rc, wanted)
+                    Interest::default()
+                },
+            )
+        })
     }
 
     fn process(&self, handle: &Arc<Handle>, events: c_int) -> c_int {
-        self.outer(handle, || {
-            if self.common.is_closing() || self.state().is_over() {
-                return ZINVALIDSTATE;
+        if events != 0 && events & (READ | WRITE) == 0 {
+            return ZBADARGUMENTS;
+        }
+        self.enter(handle, |is_outermost| {
+            let rc = self.with(|inner| inner.transfer(events));
+            if rc == ZINVALIDSTATE && !is_outermost {
+                return rc;
             }
-            if events & !(READ | WRITE) != 0 && events & (READ | WRITE) == 0 {
-                return ZBADARGUMENTS;
-            }
-            let rc = self.with(|inner| {
-                let Inner { connection, buffer, .. } = inner;
-                if !connection.has_link() {
-                    return ZINVALIDSTATE;
-                }
-                if connection.is_connecting() {
-                    if events & WRITE == 0 {
-                        return ZOK;
-                    }
-                    connection.finish_connecting();
-                    connection.flush();
-                    return if connection.has_link() { ZOK } else { loss(connection) };
-                }
-                if events & WRITE != 0 {
-                    connection.flush();
-                }
-                let messages = if events & READ != 0 { connection.receive(buffer) } else { 0 };
-                if !connection.has_link() {
-                    return loss(connection);
-                }
-                if events & READ != 0 && messages == 0 { ZNOTHING } else { ZOK }
-            });
-            self.deliver(handle);
-            self.with(|inner| inner.connection.flush());
+            let rc = self.deliver(handle, true, rc);
+            self.run_blocking_tasks(handle);
+            self.inner.lock().connection.write_some();
             rc
         })
     }

@@ -4,7 +4,15 @@
 use crate::completion::SYNCHRONOUS;
 use oxkeeper_client::SubmitError;
 use std::ffi::c_int;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::mem::MaybeUninit;
+
+const PTHREAD_CANCEL_DISABLE: c_int = 1;
+
+// Missing from the `libc` crate.
+unsafe extern "C-unwind" {
+    fn pthread_setcancelstate(state: c_int, before: *mut c_int) -> c_int;
+    safe fn pthread_testcancel();
+}
 
 /// Turns the return code and the reply body of a request into the return code of the C function.
 type Finish<'a> = dyn FnMut(c_int, &[u8]) -> c_int + 'a;
@@ -14,7 +22,8 @@ type Finish<'a> = dyn FnMut(c_int, &[u8]) -> c_int + 'a;
 pub struct SyncCall<'a> {
     finish: &'a mut Finish<'a>,
     rc: c_int,
-    is_done: AtomicU32,
+    /// A semaphore, because race detectors understand it.
+    done: MaybeUninit<libc::sem_t>,
 }
 
 impl SyncCall<'_> {
@@ -26,15 +35,11 @@ impl SyncCall<'_> {
         let call = std::ptr::with_exposed_provenance_mut::<SyncCall<'static>>(
             (tag & !SYNCHRONOUS) as usize,
         );
-        // SAFETY: the blocked caller keeps the call alive and does not access it before `is_done`
-        // is set.
+        // SAFETY: the blocked caller keeps the call alive and does not access it before `done`
+        // is posted.
         unsafe {
             (*call).rc = ((*call).finish)(rc, body);
-            let is_done = &raw const (*call).is_done;
-            // The call may be freed after the store. The kernel only uses its address, so at worst
-            // another waiter at the same address wakes spuriously.
-            (*is_done).store(1, Ordering::Release);
-            libc::syscall(libc::SYS_futex, is_done, libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG, 1);
+            libc::sem_post((&raw mut (*call).done).cast());
         }
     }
 }
@@ -45,26 +50,24 @@ pub fn call(
     submit: impl FnOnce(u64) -> Result<(), SubmitError>,
     finish: &mut dyn FnMut(c_int, &[u8]) -> c_int,
 ) -> c_int {
-    let mut call = SyncCall { finish, rc: 0, is_done: AtomicU32::new(0) };
+    let mut call = SyncCall { finish, rc: 0, done: MaybeUninit::uninit() };
     let call = &raw mut call;
-    if let Err(refused) = submit(call.expose_provenance() as u64 | SYNCHRONOUS) {
-        return refused.code().0;
-    }
-    // SAFETY: the call lives until this function returns; `rc` is read only after the atomic
-    // `is_done` was set.
+    // The thread may be cancelled only here: later the I/O thread holds a pointer into its stack.
+    pthread_testcancel();
+    let mut cancel_state = 0;
+    // SAFETY: the call lives until this function returns; `rc` is read only after `done` was
+    // posted.
     unsafe {
-        let is_done = &raw const (*call).is_done;
-        while (*is_done).load(Ordering::Acquire) == 0 {
-            // A futex, because `std::thread::park` would allocate for each thread of the
-            // application.
-            libc::syscall(
-                libc::SYS_futex,
-                is_done,
-                libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG,
-                0,
-                std::ptr::null::<libc::timespec>(),
-            );
+        pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &mut cancel_state);
+        let done = (&raw mut (*call).done).cast();
+        libc::sem_init(done, 0, 0);
+        match submit(call.expose_provenance() as u64 | SYNCHRONOUS) {
+            // Only a signal makes the wait fail.
+            Ok(()) => while libc::sem_wait(done) != 0 {},
+            Err(refused) => (*call).rc = refused.code().0,
         }
+        libc::sem_destroy(done);
+        pthread_setcancelstate(cancel_state, &mut cancel_state);
         (*call).rc
     }
 }

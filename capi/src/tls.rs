@@ -1,10 +1,11 @@
-//! TLS through the system's OpenSSL, as in Apache's C client: the same files, protocols and checks.
+//! TLS through the system's OpenSSL, with the checks of Apache's C client or with those of Java's.
 //! The socket stays with the connection, since OpenSSL would write to it in a way that raises
 //! SIGPIPE.
 
 use crate::dynamic::system_library;
-use std::ffi::{CStr, CString, c_char, c_int, c_long, c_ulong, c_void};
+use std::ffi::{CStr, CString, c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use std::io::{self, ErrorKind, Write};
+use std::net::IpAddr;
 use std::ptr;
 
 const VERIFY_PEER: c_int = 1;
@@ -14,6 +15,11 @@ const ERROR_SSL: c_int = 1;
 const ERROR_WANT_READ: c_int = 2;
 const ERROR_WANT_WRITE: c_int = 3;
 const ERROR_ZERO_RETURN: c_int = 6;
+const CTRL_SET_TLSEXT_HOSTNAME: c_int = 55;
+const CTRL_SET_MIN_PROTO_VERSION: c_int = 123;
+const CTRL_GET_MIN_PROTO_VERSION: c_int = 130;
+const TLS1_2_VERSION: c_long = 0x303;
+const NO_PARTIAL_WILDCARDS: c_uint = 4;
 
 /// Marks codes of OpenSSL 3 that are an errno.
 const SYSTEM_ERROR: c_ulong = 1 << 31;
@@ -25,7 +31,7 @@ type Pointer = *mut c_void;
 
 system_library! {
     /// OpenSSL 3 or 1.1.
-    OpenSsl: &[c"libssl.so.3", c"libssl.so.1.1"], "libssl3 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)", {
+    OpenSsl: oxkeeper_linked_openssl, &[c"libssl.so.3", c"libssl.so.1.1"], "libssl3 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)", {
         TLS_client_method: unsafe extern "C" fn() -> *const c_void,
         SSL_CTX_new: unsafe extern "C" fn(*const c_void) -> Pointer,
         SSL_CTX_free: unsafe extern "C" fn(Pointer),
@@ -37,6 +43,11 @@ system_library! {
         SSL_CTX_use_PrivateKey_file: unsafe extern "C" fn(Pointer, *const c_char, c_int) -> c_int,
         SSL_CTX_check_private_key: unsafe extern "C" fn(Pointer) -> c_int,
         SSL_new: unsafe extern "C" fn(Pointer) -> Pointer,
+        SSL_ctrl: unsafe extern "C" fn(Pointer, c_int, c_long, *const c_char) -> c_long,
+        SSL_get0_param: unsafe extern "C" fn(Pointer) -> Pointer,
+        SSL_set1_host: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
+        SSL_set_hostflags: unsafe extern "C" fn(Pointer, c_uint),
+        X509_VERIFY_PARAM_set1_ip_asc: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
         SSL_free: unsafe extern "C" fn(Pointer),
         SSL_set_bio: unsafe extern "C" fn(Pointer, Pointer, Pointer),
         SSL_connect: unsafe extern "C" fn(Pointer) -> c_int,
@@ -75,14 +86,28 @@ impl OpenSsl {
     }
 }
 
-/// The files in `cert` of `zookeeper_init_ssl`.
-pub struct Certificates {
-    authorities: CString,
-    /// Certificate, private key and its password.
-    own: Option<[CString; 3]>,
+/// What a server has to prove.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verification {
+    /// Any certificate of the given CA or of the system's CAs, as in Apache's C client.
+    Legacy,
+    /// Any certificate of the given CA.
+    Chain,
+    /// A certificate of the given CA for the server's name.
+    ChainAndName,
 }
 
-impl Certificates {
+/// The TLS settings of a handle.
+pub struct TlsConfig {
+    pub(crate) authorities: CString,
+    /// Certificate, private key and its password.
+    pub(crate) own: Option<[CString; 3]>,
+    pub(crate) verification: Verification,
+    /// Replaces the name in the connect string.
+    pub(crate) server_name: Option<String>,
+}
+
+impl TlsConfig {
     /// Reads `authorities,certificate,key,password`. All but the first may be missing, as in 3.10;
     /// empty parts count as missing.
     pub fn parse(text: &[u8]) -> Option<Self> {
@@ -96,24 +121,36 @@ impl Certificates {
             let key = parts.next().unwrap_or_else(|| certificate.clone());
             [certificate, key, parts.next().unwrap_or_default()]
         });
-        Some(Self { authorities, own })
+        Some(Self { authorities, own, verification: Verification::Legacy, server_name: None })
     }
 }
 
 /// Why TLS has failed.
 #[derive(Debug)]
-struct TlsError(String);
+struct TlsError {
+    text: String,
+    /// The member of `zoo_options_t` to correct.
+    option: &'static str,
+}
 
 impl std::fmt::Display for TlsError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
 impl std::error::Error for TlsError {}
 
 fn failure(text: String) -> io::Error {
-    io::Error::other(TlsError(text))
+    io::Error::other(TlsError { text, option: "tls" })
+}
+
+/// Returns the member of `zoo_options_t` that caused an error of [`TlsLayer::connect`].
+pub(crate) fn option_at_fault(error: &io::Error) -> &'static str {
+    error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<TlsError>())
+        .map_or("tls", |error| error.option)
 }
 
 /// Returns whether TLS itself has failed, and not its socket.
@@ -151,7 +188,7 @@ impl TlsLayer {
     ///
     /// # Errors
     /// OpenSSL is missing, or a file cannot be used.
-    pub fn connect(certificates: &Certificates) -> io::Result<Self> {
+    pub fn connect(config: &TlsConfig, host: &str) -> io::Result<Self> {
         let openssl = OpenSsl::get().map_err(failure)?;
         // SAFETY: no conditions. The `SSL` keeps what it needs of the context.
         let ssl = unsafe {
@@ -160,10 +197,10 @@ impl TlsLayer {
             if context.is_null() {
                 return Err(failure(format!("error creating ssl context: {}", openssl.reason())));
             }
-            let configured = configure(openssl, context, certificates);
+            let configured = configure(openssl, context, config);
             let ssl = if configured.is_ok() { (openssl.SSL_new)(context) } else { ptr::null_mut() };
             (openssl.SSL_CTX_free)(context);
-            configured.map_err(failure)?;
+            configured.map_err(io::Error::other)?;
             ssl
         };
         if ssl.is_null() {
@@ -189,8 +226,48 @@ impl TlsLayer {
             unsent: Vec::new(),
             sent: 0,
         };
+        if config.verification != Verification::Legacy {
+            layer.expect_server(
+                config.server_name.as_deref().unwrap_or(host),
+                config.verification,
+            )?;
+        }
         layer.receive(&[], &mut Vec::new())?;
         Ok(layer)
+    }
+
+    /// Requires TLS 1.2 or later, and sets the name for SNI and for verification.
+    fn expect_server(&mut self, host: &str, verification: Verification) -> io::Result<()> {
+        // Certificates have neither the zone of an IPv6 address nor the dot of the DNS root.
+        let host = host.split('%').next().unwrap_or(host).trim_matches('.');
+        let is_address = host.parse::<IpAddr>().is_ok();
+        let name = CString::new(host).unwrap_or_default();
+        let (openssl, ssl) = (self.openssl, self.ssl);
+        // SAFETY: `ssl` is valid, and OpenSSL copies the name.
+        let is_set = unsafe {
+            let minimum = (openssl.SSL_ctrl)(ssl, CTRL_GET_MIN_PROTO_VERSION, 0, ptr::null());
+            (openssl.SSL_set_hostflags)(ssl, NO_PARTIAL_WILDCARDS);
+            let verifies = match verification {
+                Verification::Legacy | Verification::Chain => 1,
+                Verification::ChainAndName if is_address => {
+                    (openssl.X509_VERIFY_PARAM_set1_ip_asc)(
+                        (openssl.SSL_get0_param)(ssl),
+                        name.as_ptr(),
+                    )
+                }
+                Verification::ChainAndName => (openssl.SSL_set1_host)(ssl, name.as_ptr()),
+            };
+            let set = |what, number, text| (openssl.SSL_ctrl)(ssl, what, number, text) == 1;
+            verifies == 1
+                && set(CTRL_SET_MIN_PROTO_VERSION, minimum.max(TLS1_2_VERSION), ptr::null())
+                // RFC 6066 allows no address in SNI.
+                && (is_address || set(CTRL_SET_TLSEXT_HOSTNAME, 0, name.as_ptr()))
+        };
+        if is_set && !name.is_empty() {
+            Ok(())
+        } else {
+            Err(failure(format!("Invalid server name {host:?}: {}", openssl.reason())))
+        }
     }
 
     /// Returns whether data can be written.
@@ -357,11 +434,14 @@ impl TlsLayer {
 unsafe fn configure(
     openssl: &OpenSsl,
     context: Pointer,
-    certificates: &Certificates,
-) -> Result<(), String> {
-    let check = |result: c_int, text: &str, file: &CStr| match result {
+    config: &TlsConfig,
+) -> Result<(), TlsError> {
+    let check = |option, result: c_int, text: &str, file: &CStr| match result {
         1 => Ok(()),
-        _ => Err(format!("{text}{}: {}", file.to_string_lossy(), openssl.reason())),
+        _ => Err(TlsError {
+            option,
+            text: format!("{text}{}: {}", file.to_string_lossy(), openssl.reason()),
+        }),
     };
     // SAFETY: the caller's promise; all texts end with a NUL, and the password outlives the reading
     // of the key.
@@ -371,26 +451,40 @@ unsafe fn configure(
             VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT,
             ptr::null(),
         );
-        let authorities = &certificates.authorities;
+        let authorities = &config.authorities;
         let loaded =
             (openssl.SSL_CTX_load_verify_locations)(context, authorities.as_ptr(), ptr::null());
-        check(loaded, "Failed to load CA file ", authorities)?;
-        check(
-            (openssl.SSL_CTX_set_default_verify_paths)(context),
-            "Call to SSL_CTX_set_default_verify_paths failed",
-            c"",
-        )?;
-        if let Some([certificate, key, password]) = &certificates.own {
+        check("tls_ca_file", loaded, "Failed to load CA file ", authorities)?;
+        if config.verification == Verification::Legacy {
+            check(
+                "tls",
+                (openssl.SSL_CTX_set_default_verify_paths)(context),
+                "Call to SSL_CTX_set_default_verify_paths failed",
+                c"",
+            )?;
+        }
+        if let Some([certificate, key, password]) = &config.own {
             let loaded =
                 (openssl.SSL_CTX_use_certificate_chain_file)(context, certificate.as_ptr());
-            check(loaded, "Failed to load client certificate chain from ", certificate)?;
+            check(
+                "tls_cert_file",
+                loaded,
+                "Failed to load client certificate chain from ",
+                certificate,
+            )?;
             (openssl.SSL_CTX_set_default_passwd_cb_userdata)(
                 context,
                 password.as_ptr().cast_mut().cast(),
             );
             let loaded = (openssl.SSL_CTX_use_PrivateKey_file)(context, key.as_ptr(), FILETYPE_PEM);
-            check(loaded, "Failed to load client private key from ", key)?;
             check(
+                "tls_key_file or tls_key_password",
+                loaded,
+                "Failed to load client private key from ",
+                key,
+            )?;
+            check(
+                "tls_key_file",
                 (openssl.SSL_CTX_check_private_key)(context),
                 "SSL_CTX_check_private_key failed",
                 c"",

@@ -8,14 +8,26 @@ use crate::records::{
     allocate_String_vector, deallocate_ACL_vector, deallocate_ClientInfo_vector,
     deallocate_String_vector,
 };
-use oxkeeper_client::reply;
+use oxkeeper_client::{Chroot, reply};
 use std::ffi::c_int;
+
+/// Removes the chroot from paths. The server matches a prefix, so below `/app` it also returns
+/// `/apple` of a resumed session; such paths are left out.
+pub fn client_paths<'a>(
+    chroot: &Chroot,
+    paths: reply::Strings<'a>,
+) -> std::vec::IntoIter<&'a [u8]> {
+    paths.filter_map(|path| chroot.cut(path)).collect::<Vec<_>>().into_iter()
+}
 
 /// Copies strings to a vector.
 ///
 /// # Safety
 /// `to` is null or may be overwritten.
-pub unsafe fn put_strings(strings: reply::Strings<'_>, to: *mut String_vector) -> c_int {
+pub unsafe fn put_strings<'a>(
+    strings: impl ExactSizeIterator<Item = &'a [u8]>,
+    to: *mut String_vector,
+) -> c_int {
     // SAFETY: the caller's promise; the elements have just been allocated.
     unsafe {
         let Some(to) = to.as_mut() else { return ZOK };

@@ -8,6 +8,7 @@ use std::process::Command;
 /// The files that define exported functions.
 const SOURCES: &[&str] = &[
     "src/handle.rs",
+    "src/init.rs",
     "src/requests.rs",
     "src/multi.rs",
     "src/log.rs",

@@ -28,7 +28,8 @@ static void texts(void)
 {
     int code;
     for (code = -130; code <= 2; code++)
-        say("zerror %d: %s", code, zerror(code));
+        if (code != -122 && code != -125) /* the codes of zookeeper_ext.h */
+            say("zerror %d: %s", code, zerror(code));
     say("zerror 2147483647: %d", zerror(2147483647) != NULL);
 }
 

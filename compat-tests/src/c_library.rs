@@ -119,10 +119,39 @@ pub fn compile(
     against: Implementation,
     flags: &[&str],
 ) -> Program {
+    link(source, threading, against, &against.library(threading), flags)
+}
+
+/// Our static archive.
+pub fn archive(threading: Threading) -> PathBuf {
+    installed().join(format!("lib/lib{}.a", threading.library()))
+}
+
+/// Works like [`compile`], with our static archive.
+pub fn compile_static(source: &str, threading: Threading, flags: &[&str]) -> Program {
+    link(source, threading, Implementation::Ours, &archive(threading), flags)
+}
+
+/// The compiler's flags that find the headers and the static archive of Cyrus SASL.
+pub fn cyrus_flags() -> [String; 2] {
+    let root = debian("libsasl2-dev");
+    [
+        format!("-I{}/usr/include", root.display()),
+        format!("-L{}", library_directory(&root).display()),
+    ]
+}
+
+fn link(
+    source: &str,
+    threading: Threading,
+    against: Implementation,
+    library: &Path,
+    flags: &[&str],
+) -> Program {
     let directory = TemporaryDirectory::new();
     let path = directory.path.join("program");
-    let mut command = Command::new("gcc");
-    command.args(["-g", "-Wall", "-Wextra", "-Werror", "-Wno-unused-function"]).args(flags);
+    let mut command = Command::new(if source.ends_with(".cc") { "g++" } else { "gcc" });
+    command.args(["-g", "-Wall", "-Wextra", "-Werror", "-Wno-unused-function"]);
     if threading == Threading::Multi {
         command.arg("-DTHREADED");
     }
@@ -130,7 +159,7 @@ pub fn compile(
         .arg("-I")
         .arg(against.headers(threading))
         .arg(workspace().join("compat-tests/c").join(source));
-    command.arg("-o").arg(&path).arg(against.library(threading)).arg("-lpthread");
+    command.arg("-o").arg(&path).arg(library).args(flags).arg("-lpthread");
     output(&mut command);
     Program { path, _directory: directory }
 }
@@ -160,6 +189,13 @@ pub fn run_with_race_detector(program: &Path) -> Command {
     let mut command = Command::new("setarch");
     command.args([std::env::consts::ARCH, "-R"]).arg(program);
     command.env("LD_LIBRARY_PATH", installed().join("lib/races"));
+    command
+}
+
+/// The same for a program compiled with `-fsanitize=thread`, on the library as users get it.
+pub fn run_with_race_detector_as_installed(program: &Path) -> Command {
+    let mut command = run_with_race_detector(program);
+    command.env("LD_LIBRARY_PATH", installed().join("lib"));
     command
 }
 

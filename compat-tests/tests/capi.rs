@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, compile_for_races, installed, on, output, output_within,
-    run_with_race_detector, under_valgrind,
+    Implementation, Threading, archive, compile, compile_for_races, cyrus_flags, installed, on,
+    output, output_within, run_with_race_detector, under_valgrind,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
 
@@ -29,7 +29,8 @@ fn is_extension(name: &str, threading: Threading) -> bool {
     let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper_ext.h"))
         .expect("our header");
     let (common, threaded) = header.split_once("#ifdef THREADED").expect("two parts");
-    let declares = |text: &str| text.contains(&format!(" {name}("));
+    let declares =
+        |text: &str| [' ', '*'].iter().any(|before| text.contains(&format!("{before}{name}(")));
     SECURED.contains(&name)
         || name == "zoo_version_str"
         || declares(common)
@@ -105,16 +106,15 @@ fn the_shared_libraries_export_the_originals_names_and_nothing_unlisted() {
 }
 
 #[test]
-fn the_archives_have_what_only_archives_have() {
+fn the_archives_export_the_c_api_and_nothing_else() {
     let header = std::fs::read_to_string(workspace().join("include/zookeeper/zookeeper.jute.h"))
         .expect("our header");
     let declared = functions_of_header(&header);
     assert!(declared.len() >= 230, "{}", declared.len());
     for threading in Threading::BOTH {
-        let archive = installed().join(format!("lib/lib{}.a", threading.library()));
         let text = Command::new("nm")
             .args(["-g", "--defined-only"])
-            .arg(&archive)
+            .arg(archive(threading))
             .output()
             .expect("nm")
             .stdout;
@@ -130,9 +130,11 @@ fn the_archives_have_what_only_archives_have() {
             "get_buffer",
             "get_buffer_len",
         ];
-        for name in declared.iter().map(String::as_str).chain(of_archives) {
-            assert!(defined.contains(name), "{threading:?}: {name}");
-        }
+        let shared = symbols(&Implementation::Ours.library(threading)).into_keys();
+        let expected: BTreeSet<String> =
+            shared.chain(declared.clone()).chain(of_archives.map(String::from)).collect();
+        let differing: Vec<_> = defined.symmetric_difference(&expected).collect();
+        assert!(differing.is_empty(), "{threading:?}: {differing:?}");
     }
 }
 
@@ -296,7 +298,9 @@ fn layout_program() -> String {
         let code = line
             .split_once(" = ")
             .map(|(name, _)| name)
-            .filter(|name| name.starts_with('Z') && !name.contains(' '));
+            .filter(|name| name.starts_with('Z') && !name.contains(' '))
+            // An extension.
+            .filter(|name| !name.starts_with("ZWATCHTYPE_PERSISTENT"));
         let macro_ = line
             .strip_prefix("#define ")
             .filter(|rest| rest.split(' ').count() == 2 && !rest.contains('"'));
@@ -381,7 +385,7 @@ fn headers_compile_without_warnings_in_old_and_new_languages() {
         ] {
             let directory = TemporaryDirectory::new();
             let source = directory.path.join("one");
-            std::fs::write(&source, format!("#include <{header}>\n")).expect("written");
+            std::fs::write(&source, format!("#include <zookeeper/{header}>\n")).expect("written");
             let mut command = Command::new(compiler);
             command
                 .args([
@@ -394,7 +398,10 @@ fn headers_compile_without_warnings_in_old_and_new_languages() {
                     language,
                 ])
                 .arg(format!("-std={standard}"));
-            command.arg("-I").arg(Implementation::Ours.headers(Threading::Multi));
+            command.arg("-I").arg(installed().join("include"));
+            if standard.ends_with("11") {
+                command.args(["-DHAVE_OPENSSL_H", "-DHAVE_CYRUS_SASL_H"]).args(cyrus_flags());
+            }
             output(command.arg("-DTHREADED").arg(&source));
         }
     }

@@ -18,7 +18,7 @@
 #include <sys/time.h>
 
 #ifdef HAVE_OPENSSL_H
-#include <openssl/types.h>
+#include <openssl/ossl_typ.h>
 #endif
 #ifdef HAVE_CYRUS_SASL_H
 #include <sasl/sasl.h>
@@ -231,7 +231,7 @@ typedef void (*log_callback_fn)(const char *message);
 ZOOAPI zhandle_t *zookeeper_init(const char *host, watcher_fn fn, int recv_timeout, const clientid_t *clientid,
                                  void *context, int flags);
 #ifdef HAVE_OPENSSL_H
-/* cert: "ca,cert,key,password" or "ca". */
+/* cert: "ca,cert,key,password" or "ca". Verifies no host name, and trusts the system's CAs too: see zookeeper_init_ext. */
 ZOOAPI zhandle_t *zookeeper_init_ssl(const char *host, const char *cert, watcher_fn fn, int recv_timeout,
                                      const clientid_t *clientid, void *context, int flags);
 #endif
@@ -268,7 +268,8 @@ ZOOAPI sasl_callback_t *zoo_sasl_make_password_callbacks(const char *user, const
 
 /* Replaces the list of servers; moves to another one when that evens out the load. No chroot here. */
 ZOOAPI int zoo_set_servers(zhandle_t *zh, const char *hosts);
-/* How often names are resolved anew: at most once in delay_ms, 0 always, -1 only while disconnected. */
+/* How often names are resolved anew: at most once in delay_ms, 0 always, -1 only while disconnected.
+ * The single-threaded library always behaves as with -1. */
 ZOOAPI int zoo_set_servers_resolution_delay(zhandle_t *zh, int delay_ms);
 /* The next attempt to connect goes to the next server. */
 ZOOAPI void zoo_cycle_next_server(zhandle_t *zh);
@@ -277,7 +278,7 @@ ZOOAPI const char *zoo_get_current_server(zhandle_t *zh);
 
 /*
  * Ends the session if it is connected, completes what is outstanding with ZCLOSING, and frees the handle. It may be
- * called from a callback.
+ * called from a callback, and again from those that follow; the handle is freed after the last one.
  */
 ZOOAPI int zookeeper_close(zhandle_t *zh);
 
@@ -391,8 +392,14 @@ ZOOAPI void zoo_deterministic_conn_order(int yesOrNo);
 /* The version of the library: ZOO_VERSION of its own headers. */
 ZOOAPI const char *zoo_version_str(void);
 
-/* Which watches to remove: of children, of data and existence, or both. */
-typedef enum { ZWATCHTYPE_CHILD = 1, ZWATCHTYPE_DATA = 2, ZWATCHTYPE_ANY = 3 } ZooWatcherType;
+/* Which watches to remove: of children, of data and existence, or all. The last two are for zookeeper_ext.h. */
+typedef enum {
+    ZWATCHTYPE_CHILD = 1,
+    ZWATCHTYPE_DATA = 2,
+    ZWATCHTYPE_ANY = 3,
+    ZWATCHTYPE_PERSISTENT = 4,
+    ZWATCHTYPE_PERSISTENT_RECURSIVE = 5
+} ZooWatcherType;
 
 /*
  * Removes one watcher, or all watchers, of a path. local: here only, without asking the server.

@@ -1,12 +1,12 @@
 /*
  * What Apache's C client lacks and its Java client has: persistent watches, the connection's identities, the
  * session's ephemerals, the number of descendants, and creation with a Stat or a time to live within a multi.
- * The rules of zookeeper.h hold here too.
+ * zookeeper_init_ext has its security settings and timeouts. The rules of zookeeper.h hold here too.
  */
 #ifndef ZOOKEEPER_EXT_H_
 #define ZOOKEEPER_EXT_H_
 
-#include <zookeeper.h>
+#include "zookeeper.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -18,8 +18,36 @@ enum ZOO_EXT_ERRORS { ZREQUESTTIMEOUT = -122, ZQUOTAEXCEEDED = -125 };
 /* How a persistent watch looks at the tree: at the node and its children, or at all below it. */
 typedef enum { ZADDWATCH_PERSISTENT = 0, ZADDWATCH_PERSISTENT_RECURSIVE = 1 } ZooAddWatchMode;
 
-/* The type of watches that zoo_aremove_watches and its kin can also remove. */
-enum { ZWATCHTYPE_PERSISTENT = 4, ZWATCHTYPE_PERSISTENT_RECURSIVE = 5 };
+/*
+ * Options of zookeeper_init_ext. Start from ZOO_OPTIONS_INIT, or fill the structure with zeros and set size. 0 and NULL
+ * are the defaults, and flags are 0 or 1. Later versions only append members. Strings are copied; files are PEM.
+ */
+typedef struct zoo_options {
+    size_t size;                        /* sizeof(zoo_options_t) */
+    log_callback_fn log_callback;
+    int tls;                            /* TLS 1.2 or later, with SNI and host name verification */
+    int tls_skip_hostname_verification; /* accepts any certificate that the CA has issued */
+    const char *tls_ca_file;            /* required with tls; no other CA is trusted */
+    const char *tls_cert_file;          /* the client's certificate chain */
+    const char *tls_key_file;           /* default: tls_cert_file */
+    const char *tls_key_password;
+    const char *tls_server_name;        /* for SNI and verification; default: each server's name in host */
+    /* As for zookeeper_init_sasl. service defaults to "zookeeper". host defaults to each server's name, or to
+     * "zk-sasl-md5" if mechlist is "DIGEST-MD5". */
+    const struct zoo_sasl_params *sasl;
+    int client_side_expiry;             /* expires the session after 4/3 of its timeout without a server */
+    int request_timeout_ms;             /* an overdue request gets ZREQUESTTIMEOUT, and the client reconnects */
+} zoo_options_t;
+
+#define ZOO_OPTIONS_INIT { sizeof(zoo_options_t), NULL, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, 0, 0 }
+
+/*
+ * zookeeper_init with options, which may be NULL. On failure it returns NULL, sets errno (EINVAL for a bad option), and
+ * writes a message that names the option to the log and, truncated to error_len bytes, to error unless that is NULL.
+ */
+ZOOAPI zhandle_t *zookeeper_init_ext(const char *host, watcher_fn fn, int recv_timeout, const clientid_t *clientid,
+                                     void *context, int flags, const zoo_options_t *options, char *error,
+                                     int error_len);
 
 typedef void (*client_info_completion_t)(int rc, const struct ClientInfo_vector *infos, const void *data);
 typedef void (*number_completion_t)(int rc, int number, const void *data);

@@ -2,7 +2,7 @@
 #ifndef ZK_LOG_H_
 #define ZK_LOG_H_
 
-#include <zookeeper.h>
+#include "zookeeper.h"
 
 #ifdef __cplusplus
 extern "C" {

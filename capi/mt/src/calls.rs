@@ -12,7 +12,7 @@ use oxkeeper_capi::requests::{
     AddMode, NewNode, WatcherType, add_watch_mode, flagged, named, watches_to_remove, with_multi,
 };
 use oxkeeper_capi::sync;
-use oxkeeper_capi::vectors::{put_acl, put_identities, put_strings};
+use oxkeeper_capi::vectors::{client_paths, put_acl, put_identities, put_strings};
 use oxkeeper_capi::watchers::WatcherFn;
 use oxkeeper_client::{Operation, WatcherId, reply};
 use oxkeeper_proto::JuteError;
@@ -67,7 +67,7 @@ unsafe fn put_data(data: Option<&[u8]>, to: *mut c_char, length: &mut c_int) {
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_create(
+pub unsafe extern "C-unwind" fn zoo_create(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -89,7 +89,7 @@ pub unsafe extern "C" fn zoo_create(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_create_ttl(
+pub unsafe extern "C-unwind" fn zoo_create_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -112,7 +112,7 @@ pub unsafe extern "C" fn zoo_create_ttl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_create2(
+pub unsafe extern "C-unwind" fn zoo_create2(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -135,7 +135,7 @@ pub unsafe extern "C" fn zoo_create2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_create2_ttl(
+pub unsafe extern "C-unwind" fn zoo_create2_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -192,7 +192,11 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_delete(zh: *mut Handle, path: *const c_char, version: c_int) -> c_int {
+pub unsafe extern "C-unwind" fn zoo_delete(
+    zh: *mut Handle,
+    path: *const c_char,
+    version: c_int,
+) -> c_int {
     // SAFETY: the caller's promise.
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
@@ -205,7 +209,7 @@ pub unsafe extern "C" fn zoo_delete(zh: *mut Handle, path: *const c_char, versio
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_exists(
+pub unsafe extern "C-unwind" fn zoo_exists(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -227,7 +231,7 @@ pub unsafe extern "C" fn zoo_exists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_wexists(
+pub unsafe extern "C-unwind" fn zoo_wexists(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -250,7 +254,7 @@ pub unsafe extern "C" fn zoo_wexists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get(
+pub unsafe extern "C-unwind" fn zoo_get(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -280,7 +284,7 @@ pub unsafe extern "C" fn zoo_get(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_wget(
+pub unsafe extern "C-unwind" fn zoo_wget(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -311,7 +315,7 @@ pub unsafe extern "C" fn zoo_wget(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_getconfig(
+pub unsafe extern "C-unwind" fn zoo_getconfig(
     zh: *mut Handle,
     watch: c_int,
     buffer: *mut c_char,
@@ -338,7 +342,7 @@ pub unsafe extern "C" fn zoo_getconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_wgetconfig(
+pub unsafe extern "C-unwind" fn zoo_wgetconfig(
     zh: *mut Handle,
     watcher: WatcherFn,
     context: *mut c_void,
@@ -366,7 +370,7 @@ pub unsafe extern "C" fn zoo_wgetconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_reconfig(
+pub unsafe extern "C-unwind" fn zoo_reconfig(
     zh: *mut Handle,
     joining: *const c_char,
     leaving: *const c_char,
@@ -403,7 +407,7 @@ pub unsafe extern "C" fn zoo_reconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set(
+pub unsafe extern "C-unwind" fn zoo_set(
     zh: *mut Handle,
     path: *const c_char,
     buffer: *const c_char,
@@ -419,7 +423,7 @@ pub unsafe extern "C" fn zoo_set(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set2(
+pub unsafe extern "C-unwind" fn zoo_set2(
     zh: *mut Handle,
     path: *const c_char,
     buffer: *const c_char,
@@ -445,7 +449,7 @@ pub unsafe extern "C" fn zoo_set2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_children(
+pub unsafe extern "C-unwind" fn zoo_get_children(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -471,7 +475,7 @@ pub unsafe extern "C" fn zoo_get_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_wget_children(
+pub unsafe extern "C-unwind" fn zoo_wget_children(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -498,7 +502,7 @@ pub unsafe extern "C" fn zoo_wget_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_children2(
+pub unsafe extern "C-unwind" fn zoo_get_children2(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -529,7 +533,7 @@ pub unsafe extern "C" fn zoo_get_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_wget_children2(
+pub unsafe extern "C-unwind" fn zoo_wget_children2(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -561,7 +565,7 @@ pub unsafe extern "C" fn zoo_wget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_acl(
+pub unsafe extern "C-unwind" fn zoo_get_acl(
     zh: *mut Handle,
     path: *const c_char,
     entries: *mut ACL_vector,
@@ -586,7 +590,7 @@ pub unsafe extern "C" fn zoo_get_acl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_set_acl(
+pub unsafe extern "C-unwind" fn zoo_set_acl(
     zh: *mut Handle,
     path: *const c_char,
     version: c_int,
@@ -605,7 +609,7 @@ pub unsafe extern "C" fn zoo_set_acl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_multi(
+pub unsafe extern "C-unwind" fn zoo_multi(
     zh: *mut Handle,
     count: c_int,
     ops: *const Op,
@@ -646,7 +650,7 @@ fn remove(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_remove_watches(
+pub unsafe extern "C-unwind" fn zoo_remove_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -666,7 +670,7 @@ pub unsafe extern "C" fn zoo_remove_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_remove_all_watches(
+pub unsafe extern "C-unwind" fn zoo_remove_all_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -684,7 +688,7 @@ pub unsafe extern "C" fn zoo_remove_all_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_add_watch(
+pub unsafe extern "C-unwind" fn zoo_add_watch(
     zh: *mut Handle,
     path: *const c_char,
     mode: AddMode,
@@ -706,7 +710,10 @@ pub unsafe extern "C" fn zoo_add_watch(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_who_am_i(zh: *mut Handle, infos: *mut ClientInfo_vector) -> c_int {
+pub unsafe extern "C-unwind" fn zoo_who_am_i(
+    zh: *mut Handle,
+    infos: *mut ClientInfo_vector,
+) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
     call(zh, &Operation::WhoAmI, &mut |body| {
@@ -721,7 +728,7 @@ pub unsafe extern "C" fn zoo_who_am_i(zh: *mut Handle, infos: *mut ClientInfo_ve
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_ephemerals(
+pub unsafe extern "C-unwind" fn zoo_get_ephemerals(
     zh: *mut Handle,
     prefix: *const c_char,
     strings: *mut String_vector,
@@ -731,7 +738,7 @@ pub unsafe extern "C" fn zoo_get_ephemerals(
         return ZBADARGUMENTS;
     };
     call(zh, &Operation::GetEphemerals { prefix }, &mut |body| {
-        let (names, _) = reply::strings(body)?;
+        let names = client_paths(&zh.chroot, reply::strings(body)?.0);
         // SAFETY: the caller's promise; the caller is blocked.
         Ok(unsafe { put_strings(names, strings) })
     })
@@ -742,7 +749,7 @@ pub unsafe extern "C" fn zoo_get_ephemerals(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn zoo_get_all_children_number(
+pub unsafe extern "C-unwind" fn zoo_get_all_children_number(
     zh: *mut Handle,
     path: *const c_char,
     number: *mut c_int,

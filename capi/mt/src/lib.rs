@@ -4,7 +4,11 @@
 pub use oxkeeper_capi as capi;
 
 mod calls;
+mod queue;
+mod resolver;
+mod thread;
 mod threads;
+mod waker;
 
 oxkeeper_capi::shell! {
     threaded: true,

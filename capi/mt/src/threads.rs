@@ -4,142 +4,37 @@
 //! Callers append requests to a batch with its own lock, held only while a request is encoded; the
 //! I/O thread submits the batch to the client. If that thread is asleep, a synchronous call submits
 //! and writes by itself, which saves a context switch.
+//!
+//! A forked child has the socket but not the threads, and any lock may be held there for ever. So
+//! every entry checks the process before it waits for a lock.
 
+use crate::queue::Queue;
+use crate::resolver::Lookup;
+use crate::thread::Thread;
+use crate::waker::{Ready, Waker, wait};
 use oxkeeper_capi::completion::{SYNCHRONOUS, Scratch};
-use oxkeeper_capi::connection::{BlockingTask, Connection, ReadBuffer, WRITE};
+use oxkeeper_capi::connection::{BlockingTask, Connection, Decoding, ReadBuffer, TaskResult};
+use oxkeeper_capi::delivery::finish_sync_calls;
 use oxkeeper_capi::engine::Engine;
-use oxkeeper_capi::errors::ZOK;
-use oxkeeper_capi::handle::{Common, Handle, StartOptions, finish_sync_calls, now_ms};
-use oxkeeper_capi::lock::{Condvar, Mutex, MutexGuard};
+use oxkeeper_capi::errors::{ZINVALIDSTATE, ZOK};
+use oxkeeper_capi::handle::{Common, Handle, now_ms};
+use oxkeeper_capi::init::StartOptions;
+use oxkeeper_capi::lifecycle::Stage;
+use oxkeeper_capi::lock::{Mutex, MutexGuard};
 use oxkeeper_client::{
-    Batch, Chroot, Completion, Delivery, HostPort, Input, Operation, PendingRequests, RequestBatch,
-    State, SubmitError, WatcherId, WatchesToRemove,
+    Batch, Chroot, Client, HostPort, Input, Operation, RequestBatch, SubmitError, WatcherId,
+    WatchesToRemove,
 };
-use oxkeeper_proto::{ErrorCode, OpCode};
 use std::ffi::c_int;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::os::unix::thread::JoinHandleExt;
-use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, PoisonError};
-use std::thread::{self, JoinHandle};
-
-/// The number of batches whose memory is kept for reuse.
-const SPARE_BATCHES: usize = 4;
-
-/// The largest batch whose memory is kept for reuse.
-const SPARE_BYTES: usize = 1 << 20;
-
-/// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread
-/// never waits for a callback.
-#[derive(Default)]
-struct Queue {
-    inner: Mutex<Waiting>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct Waiting {
-    batches: Vec<Batch>,
-    spare: Vec<Batch>,
-    is_ended: bool,
-    is_idle: bool,
-}
-
-impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Appends a batch and returns an empty one for reuse.
-    fn push(&self, batch: Batch) -> Batch {
-        let mut waiting = self.lock();
-        waiting.batches.push(batch);
-        let spare = waiting.spare.pop().unwrap_or_default();
-        self.wake(waiting);
-        spare
-    }
-
-    /// Marks the end of the queue.
-    fn end(&self) {
-        let mut waiting = self.lock();
-        waiting.is_ended = true;
-        self.wake(waiting);
-    }
-
-    fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
-        // Signals only if the callback thread is waiting, because that costs a system call.
-        let is_idle = std::mem::take(&mut waiting.is_idle);
-        drop(waiting);
-        if is_idle {
-            self.changed.notify_one();
-        }
-    }
-
-    /// Waits for batches and takes all of them. Returns `false` at the end of the queue.
-    fn take(&self, taken: &mut Vec<Batch>) -> bool {
-        let mut waiting = self.lock();
-        for mut batch in taken.drain(..) {
-            if waiting.spare.len() < SPARE_BATCHES && batch.byte_count() <= SPARE_BYTES {
-                batch.clear();
-                waiting.spare.push(batch);
-            }
-        }
-        while waiting.batches.is_empty() {
-            if waiting.is_ended {
-                return false;
-            }
-            waiting.is_idle = true;
-            waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-            waiting.is_idle = false;
-        }
-        std::mem::swap(taken, &mut waiting.batches);
-        true
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic aborts the process, so no lock is ever poisoned.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Wakes the I/O thread from `poll`.
-struct Waker(OwnedFd);
-
-impl Waker {
-    fn new() -> io::Result<Self> {
-        // SAFETY: no pointers; the descriptor is owned from here on.
-        unsafe {
-            let waker = libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC);
-            if waker < 0 {
-                Err(io::Error::last_os_error())
-            } else {
-                Ok(Self(OwnedFd::from_raw_fd(waker)))
-            }
-        }
-    }
-
-    fn wake(&self) {
-        let one = 1_u64;
-        // SAFETY: eight bytes, as an eventfd requires. The write only fails if the eventfd is
-        // already readable.
-        unsafe { libc::write(self.0.as_raw_fd(), (&raw const one).cast(), 8) };
-    }
-
-    fn reset(&self) {
-        let mut count = 0_u64;
-        // SAFETY: eight bytes.
-        unsafe { libc::read(self.0.as_raw_fd(), (&raw mut count).cast(), 8) };
-    }
-}
+use std::sync::Arc;
 
 /// Requests and signals for the I/O thread.
 #[derive(Default)]
 struct Requests {
     batch: RequestBatch,
-    is_closing: bool,
-    /// Whether a caller has changed the client, whose outputs must be carried out.
+    /// Whether a caller has changed the client or closed the handle.
     has_client_changed: bool,
     /// Whether the I/O thread waits in `poll` or is about to.
     is_asleep: bool,
@@ -149,70 +44,48 @@ struct Requests {
 struct Shared {
     connection: Mutex<Connection>,
     requests: Mutex<Requests>,
-    waker: Waker,
+    waker: Arc<Waker>,
     queue: Queue,
     common: Arc<Common>,
     chroot: Chroot,
-    state: AtomicI32,
-    session_timeout_ms: AtomicI32,
     server: Mutex<Option<SocketAddr>>,
 }
 
-/// All states, to convert back from [`State::code`].
-const STATES: [State; 10] = [
-    State::NotConnected,
-    State::Connecting,
-    State::TlsConnecting,
-    State::Associating,
-    State::Connected,
-    State::ReadOnly,
-    State::Lost,
-    State::Expired,
-    State::AuthFailed,
-    State::Closed,
-];
-
 impl Shared {
-    fn state(&self) -> State {
-        let code = self.state.load(Ordering::Acquire);
-        STATES.into_iter().find(|state| state.code() == code).unwrap_or(State::NotConnected)
-    }
-
-    /// Updates the state that callers can query. Must be called before the events are delivered.
-    fn publish(&self, connection: &Connection) {
-        let client = &connection.client;
-        self.session_timeout_ms.store(client.session_timeout_ms(), Ordering::Relaxed);
-        let state = client.state().code();
-        if self.state.swap(state, Ordering::AcqRel) != state {
-            *lock(&self.server) = client.server();
+    /// Updates what callers can query, the state last. Must be called before the events are
+    /// delivered.
+    fn publish(&self, client: &Client) {
+        if self.common.status.state() != client.state().code() {
+            *self.server.lock() = client.server();
         }
+        self.common.status.publish(client);
     }
 
-    /// Makes the I/O thread carry out the outputs of the client.
-    fn wake_io_thread(&self) {
-        let mut requests = lock(&self.requests);
+    /// Makes the I/O thread take another turn.
+    fn wake_io_thread(&self, mut requests: MutexGuard<'_, Requests>) {
         requests.has_client_changed = true;
-        let is_asleep = std::mem::take(&mut requests.is_asleep);
-        drop(requests);
-        if is_asleep {
-            self.waker.wake();
+        if std::mem::take(&mut requests.is_asleep) {
+            // Once the lock is released, the request may complete and its callback free the handle.
+            let waker = self.waker.clone();
+            drop(requests);
+            waker.wake();
         }
     }
 
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
-        let mut requests = lock(&self.requests);
-        if requests.is_closing {
-            return Err(SubmitError::Closing);
-        }
-        if self.state.load(Ordering::Acquire) < 0 {
+        let lifecycle = &self.common.lifecycle;
+        if lifecycle.is_inherited() || (tag & SYNCHRONOUS != 0 && !lifecycle.is_owner()) {
             return Err(SubmitError::InvalidState);
         }
+        let mut requests = self.requests.lock();
+        // Under the lock, so that no request follows the last batch that the I/O thread takes.
+        self.common.check_usable()?;
         requests.batch.push(&self.chroot, tag, operation)?;
         if !requests.is_asleep {
             return Ok(());
         }
         if tag & SYNCHRONOUS != 0
-            && let Ok(mut connection) = self.connection.try_lock()
+            && let Some(mut connection) = self.connection.try_lock()
             && connection.client.state().is_connected()
         {
             connection.submit_batch(&mut requests.batch);
@@ -220,11 +93,8 @@ impl Shared {
             if connection.write_some() {
                 return Ok(());
             }
-            requests.has_client_changed = true;
         }
-        requests.is_asleep = false;
-        drop(requests);
-        self.waker.wake();
+        self.wake_io_thread(requests);
         Ok(())
     }
 
@@ -233,18 +103,46 @@ impl Shared {
         &self,
         act: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
     ) -> Result<(), SubmitError> {
-        let mut connection = lock(&self.connection);
-        let mut requests = lock(&self.requests);
-        if requests.is_closing {
-            return Err(SubmitError::Closing);
+        if !self.common.lifecycle.is_owner() {
+            return Err(SubmitError::InvalidState);
         }
+        let mut connection = self.connection.lock();
+        let mut requests = self.requests.lock();
+        self.common.lifecycle.check_open()?;
         connection.submit_batch(&mut requests.batch);
-        drop(requests);
         let outcome = act(&mut connection);
         drop(connection);
         // Also after an error, because the requests of other callers have been submitted.
-        self.wake_io_thread();
+        self.wake_io_thread(requests);
         outcome
+    }
+
+    /// Changes a setting of the client, except in a forked child.
+    fn configure(&self, change: impl FnOnce(&mut Client)) -> c_int {
+        if !self.common.lifecycle.is_owner() {
+            return ZINVALIDSTATE;
+        }
+        let mut connection = self.connection.lock();
+        change(&mut connection.client);
+        let requests = self.requests.lock();
+        drop(connection);
+        self.wake_io_thread(requests);
+        ZOK
+    }
+
+    /// Starts a lookup, of which the client asks for one at a time, or runs a step of SASL. Those
+    /// call the application, so they must end before a close does.
+    fn run_task(&self, task: BlockingTask, lookup: &mut Option<Lookup>) {
+        let result = if matches!(task, BlockingTask::Resolve(_)) {
+            *lookup = Lookup::start(task, self.waker.clone()).ok();
+            if lookup.is_some() {
+                return;
+            }
+            TaskResult::Addresses(Vec::new())
+        } else {
+            task.run()
+        };
+        self.connection.lock().finish_task(result);
     }
 
     /// Completes synchronous calls and queues the batch for the callback thread. Returns an empty
@@ -264,31 +162,36 @@ impl Shared {
 
 /// Runs the connection until the handle is closed. This is the I/O thread.
 fn run_connection(shared: &Shared) {
+    let _end = shared.queue.end_on_drop();
     let mut buffer = ReadBuffer::default();
     let mut batch = RequestBatch::default();
     let mut spare = Batch::default();
     let mut ready = Ready::default();
-    let mut has_begun_closing = false;
+    let mut lookup = None;
     loop {
-        let mut connection = lock(&shared.connection);
-        let mut requests = lock(&shared.requests);
+        let mut connection = shared.connection.lock();
+        let mut requests = shared.requests.lock();
         std::mem::swap(&mut batch, &mut requests.batch);
         requests.has_client_changed = false;
-        let is_closing = requests.is_closing;
+        let is_closing = shared.common.lifecycle.stage() != Stage::Open;
         drop(requests);
         connection.submit_batch(&mut batch);
-        if is_closing && !has_begun_closing {
-            has_begun_closing = true;
-            connection.client.close(now_ms(), PendingRequests::Fail);
+        if is_closing {
+            connection.close();
         }
         if ready.can_write && connection.is_connecting() {
             connection.finish_connecting();
         } else if ready.can_read {
             connection.receive(&mut buffer);
         }
+        if let Some(result) = lookup.as_mut().and_then(Lookup::take_result) {
+            lookup = None;
+            connection.finish_task(result);
+        }
+        connection.poll_probe();
         connection.handle(Input::Tick);
         connection.flush();
-        shared.publish(&connection);
+        shared.publish(&connection.client);
         std::mem::swap(&mut connection.deliveries, &mut spare);
         let lines = std::mem::take(&mut connection.lines);
         let blocking_tasks = std::mem::take(&mut connection.blocking_tasks);
@@ -301,24 +204,19 @@ fn run_connection(shared: &Shared) {
         }
         spare = shared.deliver(spare);
         if is_closed {
-            lock(&shared.connection).drop_link();
+            shared.connection.lock().drop_link();
             return;
         }
         if !blocking_tasks.is_empty() {
-            let results: Vec<_> = blocking_tasks.iter().map(BlockingTask::run).collect();
-            let mut connection = lock(&shared.connection);
-            results.into_iter().for_each(|result| connection.finish_task(result));
-            let wanted = connection.wanted();
-            drop(connection);
+            blocking_tasks.into_iter().for_each(|task| shared.run_task(task, &mut lookup));
+            let wanted = shared.connection.lock().wanted();
             // The tasks may have taken long. Received bytes are read before the client checks its
             // timeouts.
             ready = wait(&shared.waker, wanted.descriptor, wanted.events, 0);
             continue;
         }
-        let mut requests = lock(&shared.requests);
-        let has_work = !requests.batch.is_empty()
-            || requests.has_client_changed
-            || (requests.is_closing && !has_begun_closing);
+        let mut requests = shared.requests.lock();
+        let has_work = !requests.batch.is_empty() || requests.has_client_changed;
         requests.is_asleep = !has_work;
         drop(requests);
         ready = wait(
@@ -328,48 +226,16 @@ fn run_connection(shared: &Shared) {
             if has_work { 0 } else { wanted.wait_ms },
         );
         if !has_work {
-            lock(&shared.requests).is_asleep = false;
+            shared.requests.lock().is_asleep = false;
         }
-    }
-}
-
-/// The readiness of the socket.
-#[derive(Default)]
-struct Ready {
-    can_read: bool,
-    can_write: bool,
-}
-
-/// Waits until the socket is ready, the waker is used or the time is over.
-fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready {
-    let mut wanted = [
-        libc::pollfd { fd: waker.0.as_raw_fd(), events: libc::POLLIN, revents: 0 },
-        libc::pollfd {
-            fd: socket,
-            events: libc::POLLIN | if events & WRITE != 0 { libc::POLLOUT } else { 0 },
-            revents: 0,
-        },
-    ];
-    // SAFETY: two valid structures; a descriptor of -1 is ignored. An error only ends the wait
-    // early.
-    unsafe { libc::poll(wanted.as_mut_ptr(), 2, c_int::try_from(wait_ms).unwrap_or(c_int::MAX)) };
-    if wanted[0].revents != 0 {
-        waker.reset();
-    }
-    let failed = libc::POLLERR | libc::POLLHUP;
-    Ready {
-        can_read: wanted[1].revents & (libc::POLLIN | failed) != 0,
-        can_write: wanted[1].revents & (libc::POLLOUT | failed) != 0,
     }
 }
 
 /// The engine with threads.
 struct Threads {
     shared: Arc<Shared>,
-    io_thread: Mutex<Option<JoinHandle<()>>>,
-    callbacks: Mutex<Option<JoinHandle<()>>>,
-    /// The process that owns the threads. A forked child has a copy of the handle but no threads.
-    process: u32,
+    /// The I/O thread and the callback thread, in the order in which they end.
+    running: Mutex<Vec<Thread>>,
 }
 
 /// Creates the engine. [`Engine::start_callbacks`] starts its threads.
@@ -378,79 +244,39 @@ struct Threads {
 /// When no descriptor is left for the waker.
 pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let shared = Shared {
-        waker: Waker::new()?,
+        waker: Arc::new(Waker::new()?),
         requests: Mutex::default(),
         queue: Queue::default(),
         common: options.common.clone(),
         chroot: options.client.chroot.clone(),
-        state: AtomicI32::new(State::NotConnected.code()),
-        session_timeout_ms: AtomicI32::new(options.client.session_timeout_ms),
         server: Mutex::new(None),
-        connection: Mutex::new(Connection::new(options)),
+        connection: Mutex::new(Connection::new(options, Decoding::Eager)),
     };
-    Ok(Box::new(Threads {
-        shared: Arc::new(shared),
-        io_thread: Mutex::new(None),
-        callbacks: Mutex::new(None),
-        process: std::process::id(),
-    }))
+    Ok(Box::new(Threads { shared: Arc::new(shared), running: Mutex::default() }))
 }
 
 /// Runs callbacks until the end of the queue. This is the callback thread.
-fn run_callbacks(handle: &Handle, queue: &Queue) {
+fn run_callbacks(handle: &Arc<Handle>, queue: &Queue) {
     let mut scratch = Scratch::default();
     let mut taken = Vec::new();
     while queue.take(&mut taken) {
-        for batch in &taken {
+        for delivery in taken.iter().flat_map(Batch::iter) {
             // SAFETY: no lock is held, and only this thread runs callbacks.
-            unsafe { handle.deliver(batch, &mut scratch) };
+            unsafe { handle.deliver(delivery, &mut scratch) };
         }
     }
-}
-
-/// Starts a thread and stores its join handle. The slot stays locked meanwhile, because the first
-/// callback may already close the handle.
-fn start(
-    slot: &Mutex<Option<JoinHandle<()>>>,
-    run: impl FnOnce() + Send + 'static,
-) -> io::Result<()> {
-    let mut slot = lock(slot);
-    *slot = Some(thread::Builder::new().stack_size(default_stack_bytes()).spawn(run)?);
-    Ok(())
-}
-
-/// Returns the default stack size of pthreads, which callbacks may rely on.
-fn default_stack_bytes() -> usize {
-    let (mut attributes, mut bytes) = (std::mem::MaybeUninit::uninit(), 0);
-    // SAFETY: the attributes are initialised before they are read and destroyed afterwards.
-    unsafe {
-        if libc::pthread_attr_init(attributes.as_mut_ptr()) == 0 {
-            libc::pthread_attr_getstacksize(attributes.as_ptr(), &mut bytes);
-            libc::pthread_attr_destroy(attributes.as_mut_ptr());
-        }
-    }
-    bytes.max(2 << 20)
-}
-
-/// Joins a thread, except the calling thread, which ends after its current callback.
-fn join(slot: &Mutex<Option<JoinHandle<()>>>) {
-    let thread = lock(slot).take();
-    // SAFETY: no pointers.
-    let is_self = |thread: &JoinHandle<()>| unsafe {
-        libc::pthread_equal(thread.as_pthread_t(), libc::pthread_self()) != 0
-    };
-    if let Some(thread) = thread.filter(|thread| !is_self(thread)) {
-        // Joining only fails after a panic, which aborts the process.
-        let _ = thread.join();
-    }
+    handle.release();
 }
 
 impl Engine for Threads {
     fn start_callbacks(&self, handle: &Arc<Handle>) -> io::Result<()> {
+        // Locked until both run, because the first callback may already close the handle.
+        let mut running = self.running.lock();
         let shared = self.shared.clone();
-        start(&self.io_thread, move || run_connection(&shared))?;
+        running.push(Thread::spawn(move || run_connection(&shared))?);
         let (handle, shared) = (handle.clone(), self.shared.clone());
-        start(&self.callbacks, move || run_callbacks(&handle, &shared.queue))
+        running.push(Thread::spawn(move || run_callbacks(&handle, &shared.queue))?);
+        Ok(())
     }
 
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
@@ -466,7 +292,7 @@ impl Engine for Threads {
         is_local: bool,
     ) -> Result<(), SubmitError> {
         self.shared.with_client(|connection| {
-            connection.client.remove_watches(now_ms(), tag, path, which, watcher, is_local)
+            connection.remove_watches(tag, path, which, watcher, is_local)
         })
     }
 
@@ -476,66 +302,48 @@ impl Engine for Threads {
         })
     }
 
-    fn complete_locally(&self, tag: u64) {
-        let mut batch = Batch::default();
-        let completion = Completion {
-            tag,
-            op: OpCode::CHECK_WATCHES,
-            xid: 0,
-            error: ErrorCode::OK,
-            zxid: -1,
-            body: &[],
-        };
-        batch.push(Delivery::Completed(completion));
-        self.shared.queue.push(batch);
-    }
-
-    fn close(&self, _: &Arc<Handle>) -> c_int {
-        if self.process != std::process::id() {
-            // In a forked child, only the socket is closed: the session belongs to the parent. The
-            // connection stays locked forever if the parent was using it during the fork.
-            if let Ok(mut connection) = self.shared.connection.try_lock() {
+    fn close(&self, handle: &Arc<Handle>) {
+        let lifecycle = &self.shared.common.lifecycle;
+        if !lifecycle.begin_close() {
+            return;
+        }
+        if !lifecycle.is_owner() {
+            // The session and the outstanding callbacks belong to the parent. The memory stays,
+            // because its threads hold references.
+            if let Some(mut connection) = self.shared.connection.try_lock() {
                 connection.drop_link();
             }
-            return ZOK;
+            return handle.release();
         }
-        lock(&self.shared.requests).is_closing = true;
-        self.shared.wake_io_thread();
-        join(&self.io_thread);
-        self.shared.queue.end();
-        // If called from a callback, the remaining callbacks run after it has returned.
-        join(&self.callbacks);
-        ZOK
+        self.shared.wake_io_thread(self.shared.requests.lock());
+        // A callback can wait neither for its own thread nor for one that ends later. Those
+        // complete the close after it has returned.
+        let running = std::mem::take(&mut *self.running.lock());
+        running.into_iter().take_while(|thread| !thread.is_current()).for_each(Thread::join);
     }
 
-    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) {
-        lock(&self.shared.connection).set_servers(hosts, addresses);
-        self.shared.wake_io_thread();
+    fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int {
+        self.shared.configure(|client| client.set_resolved_servers(now_ms(), hosts, addresses))
     }
 
     fn set_resolution_delay_ms(&self, delay_ms: i64) {
-        lock(&self.shared.connection).client.set_resolution_delay_ms(delay_ms);
-        self.shared.wake_io_thread();
+        self.shared.configure(|client| client.set_resolution_delay_ms(delay_ms));
     }
 
     fn cycle_next_server(&self) {
-        lock(&self.shared.connection).client.cycle_next_server();
-        self.shared.wake_io_thread();
+        self.shared.configure(Client::cycle_next_server);
     }
 
     fn set_default_watcher(&self, watcher: WatcherId) {
-        lock(&self.shared.connection).client.set_default_watcher(watcher);
-    }
-
-    fn state(&self) -> State {
-        self.shared.state()
-    }
-
-    fn session_timeout_ms(&self) -> i32 {
-        self.shared.session_timeout_ms.load(Ordering::Relaxed)
+        self.shared.configure(|client| client.set_default_watcher(watcher));
     }
 
     fn server(&self) -> Option<SocketAddr> {
-        *lock(&self.shared.server)
+        let server = &self.shared.server;
+        if self.shared.common.lifecycle.is_inherited() {
+            *server.try_lock()?
+        } else {
+            *server.lock()
+        }
     }
 }

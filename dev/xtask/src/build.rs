@@ -14,8 +14,8 @@ pub const USAGE: &str = "  --target PROCESSOR      x86_64 or aarch64 instead of 
   --libraries DIR         take the C library's shared libraries and archives from there
   --debug                 build with debug assertions";
 
-/// Profile in the root `Cargo.toml` for small libraries.
-const SMALL: &str = "small";
+/// Profile in the root `Cargo.toml` for the C library.
+const LIBRARY: &str = "library";
 
 /// What is built, and what has been given or built already.
 pub struct Build {
@@ -76,12 +76,12 @@ impl Build {
         let libraries = match self.libraries.take() {
             Some(libraries) => libraries,
             None => {
-                let mut build = self.cargo(root, SMALL, self.foreign_triple()?.as_deref())?;
+                let mut build = self.cargo(root, LIBRARY, self.foreign_triple()?.as_deref())?;
                 for shell in ["mt-shared", "mt-static", "st-shared", "st-static"] {
                     build.arg("-p").arg(format!("oxkeeper-capi-{shell}"));
                 }
                 execute(&mut build)?;
-                self.directory(SMALL)?
+                self.directory(LIBRARY)?
             }
         };
         self.processor.check_file(&libraries.join("libzookeeper_mt.so"))?;
@@ -90,7 +90,7 @@ impl Build {
 
     /// Returns the directory of the C library if it is given or an earlier run has built it.
     pub fn existing_libraries(&self) -> Result<Option<PathBuf>, String> {
-        let directory = self.libraries.clone().map_or_else(|| self.directory(SMALL), Ok)?;
+        let directory = self.libraries.clone().map_or_else(|| self.directory(LIBRARY), Ok)?;
         Ok(directory.join("libzookeeper_mt.so").exists().then_some(directory))
     }
 

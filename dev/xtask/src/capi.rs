@@ -27,23 +27,14 @@ pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
 }
 
 /// Builds the threaded library with ThreadSanitizer, for the tests. This needs an unstable compiler
-/// flag. The standard library is not instrumented, so the locks are pthread locks (see
-/// `capi/src/lock.rs`).
+/// flag.
 fn install_for_races(root: &Path, to: &Path) -> Result<(), String> {
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let target = clients::target().join("races");
     let mut build = cargo(root);
     build.env("RUSTC_BOOTSTRAP", "1").env("CARGO_TARGET_DIR", &target);
     build.env("RUSTFLAGS", "-Zsanitizer=thread -Cunsafe-allow-abi-mismatch=sanitizer");
-    build.args([
-        "build",
-        "--target",
-        &triple,
-        "-p",
-        "oxkeeper-capi-mt-shared",
-        "--features",
-        "oxkeeper-capi-mt-shared/pthread_locks",
-    ]);
+    build.args(["build", "--target", &triple, "-p", "oxkeeper-capi-mt-shared"]);
     execute(&mut build)?;
     fs::create_dir_all(to).map_err(|error| format!("{}: {error}", to.display()))?;
     copy(&target.join(triple).join("debug/libzookeeper_mt.so"), &to.join("libzookeeper_mt.so.2"))

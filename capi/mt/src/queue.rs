@@ -1,0 +1,83 @@
+//! The queue from the I/O thread to the callback thread.
+
+use oxkeeper_capi::lock::{Condvar, Mutex, MutexGuard};
+use oxkeeper_client::Batch;
+
+/// The number of batches whose memory is kept for reuse.
+const SPARE_BATCHES: usize = 4;
+
+/// The largest batch whose memory is kept for reuse.
+const SPARE_BYTES: usize = 1 << 20;
+
+/// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread
+/// never waits for a callback.
+#[derive(Default)]
+pub struct Queue {
+    inner: Mutex<Waiting>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Waiting {
+    batches: Vec<Batch>,
+    spare: Vec<Batch>,
+    is_ended: bool,
+    is_idle: bool,
+}
+
+impl Queue {
+    /// Appends a batch and returns an empty one for reuse.
+    pub fn push(&self, batch: Batch) -> Batch {
+        let mut waiting = self.inner.lock();
+        waiting.batches.push(batch);
+        let spare = waiting.spare.pop().unwrap_or_default();
+        self.wake(waiting);
+        spare
+    }
+
+    /// Returns a guard that marks the end of the queue, even if a log callback ends the thread.
+    pub fn end_on_drop(&self) -> End<'_> {
+        End(self)
+    }
+
+    fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
+        // Signals only if the callback thread is waiting, because that costs a system call.
+        let is_idle = std::mem::take(&mut waiting.is_idle);
+        drop(waiting);
+        if is_idle {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Waits for batches and takes all of them. Returns `false` at the end of the queue.
+    pub fn take(&self, taken: &mut Vec<Batch>) -> bool {
+        let mut waiting = self.inner.lock();
+        for mut batch in taken.drain(..) {
+            if waiting.spare.len() < SPARE_BATCHES && batch.byte_count() <= SPARE_BYTES {
+                batch.clear();
+                waiting.spare.push(batch);
+            }
+        }
+        while waiting.batches.is_empty() {
+            if waiting.is_ended {
+                return false;
+            }
+            waiting.is_idle = true;
+            self.changed.wait(&mut waiting);
+            waiting.is_idle = false;
+        }
+        std::mem::swap(taken, &mut waiting.batches);
+        true
+    }
+}
+
+/// See [`Queue::end_on_drop`].
+pub struct End<'a>(&'a Queue);
+
+impl Drop for End<'_> {
+    fn drop(&mut self) {
+        let mut waiting = self.0.inner.lock();
+        waiting.is_ended = true;
+        self.0.wake(waiting);
+    }
+}

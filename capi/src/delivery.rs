@@ -1,0 +1,109 @@
+//! Turns completions and events into calls of the application's functions. The engines decide when.
+
+use crate::completion::{Pending, SYNCHRONOUS, Scratch};
+use crate::handle::{Common, Handle};
+use crate::lines::{self, Number};
+use crate::log::log;
+use crate::sync::SyncCall;
+use crate::watchers;
+use oxkeeper_client::{Batch, Delivery, WatcherId};
+use std::ffi::{c_char, c_int};
+
+impl Handle {
+    /// Runs the callbacks of a delivery. Synchronous calls are skipped, see
+    /// [`finish_sync_calls`].
+    ///
+    /// # Safety
+    /// Called without a lock, and by one thread at a time.
+    pub unsafe fn deliver(&self, delivery: Delivery<'_>, scratch: &mut Scratch) {
+        match delivery {
+            Delivery::Completed(completion) => {
+                if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
+                    let ((_, name), xid) =
+                        (lines::completion_type(completion.op), Number(completion.xid.into()));
+                    let (rc, failed) = (completion.error.0, i32::from(completion.error.0 != 0));
+                    log!(
+                        self.common.log(),
+                        Debug,
+                        c"deserialize_response",
+                        "Calling COMPLETION_{name} for xid={xid} failed={failed} rc={rc}"
+                    );
+                    // SAFETY: the tag of an asynchronous request, which completes once.
+                    unsafe {
+                        Pending::from_tag(completion.tag).call(
+                            &self.chroot,
+                            completion.error.0,
+                            completion.body,
+                            scratch,
+                        )
+                    };
+                }
+            }
+            Delivery::Watch(event) => {
+                let path = scratch.string(event.path);
+                for watcher in event.watchers {
+                    // SAFETY: `path` is valid until the scratch is used again.
+                    unsafe { self.call_watcher(*watcher, event.kind, event.state, path) };
+                }
+            }
+            Delivery::Session(event) => {
+                for watcher in event.watchers {
+                    // SAFETY: a literal.
+                    unsafe {
+                        self.call_watcher(
+                            *watcher,
+                            crate::constants::ZOO_SESSION_EVENT,
+                            event.state.code(),
+                            c"".as_ptr(),
+                        )
+                    };
+                }
+            }
+            Delivery::Closed => {}
+        }
+    }
+
+    /// # Safety
+    /// `path` is a NUL-terminated string.
+    unsafe fn call_watcher(
+        &self,
+        watcher: WatcherId,
+        kind: c_int,
+        state: c_int,
+        path: *const c_char,
+    ) {
+        if let (Some(function), context) = watchers::parts(watcher) {
+            // SAFETY: the application's function and context.
+            unsafe { function(self.as_c(), kind, state, path, context) };
+        }
+    }
+}
+
+/// Completes the synchronous calls of a batch. Returns whether callbacks remain.
+///
+/// # Safety
+/// All tags were created by this library.
+pub unsafe fn finish_sync_calls(common: &Common, batch: &Batch) -> bool {
+    let mut is_more = false;
+    for delivery in batch.iter() {
+        match delivery {
+            Delivery::Completed(completion) if completion.tag & SYNCHRONOUS != 0 => {
+                let ((number, _), xid) =
+                    (lines::completion_type(completion.op), Number(completion.xid.into()));
+                log!(
+                    common.log(),
+                    Debug,
+                    c"process_sync_completion",
+                    "Processing sync_completion with type={number} xid={xid} rc={}",
+                    completion.error.0
+                );
+                // SAFETY: the caller is blocked until the call is finished, which happens once.
+                unsafe { SyncCall::finish(completion.tag, completion.error.0, completion.body) };
+            }
+            Delivery::Completed(completion) => is_more |= completion.tag != 0,
+            Delivery::Session(_) | Delivery::Watch(_) => is_more = true,
+            Delivery::Closed => {}
+        }
+    }
+    is_more
+}
