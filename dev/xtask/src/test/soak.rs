@@ -21,6 +21,7 @@ const LENGTHS: &[(&str, &str)] = &[
     ("OXKEEPER_HOSTILE_ROUNDS", "1000"),
     ("OXKEEPER_KILL_CYCLES", "5000"),
     ("OXKEEPER_OPERATIONS", "200000"),
+    ("OXKEEPER_PROGRAMS", "20000"),
     ("OXKEEPER_RACE_ROUNDS", "20"),
 ];
 

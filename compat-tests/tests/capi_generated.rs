@@ -1,0 +1,64 @@
+//! Runs the programs that `generated.cc` draws on Debian's C library and on ours, and compares
+//! their traces. `OXKEEPER_PROGRAMS` sets their number.
+
+use std::process::Command;
+use std::time::Duration;
+
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, compile, on, output_within, run_with_race_detector_as_installed,
+    under_valgrind,
+};
+
+/// Programs in one process. The original leaks a socket after each exception.
+const BATCH: usize = 100;
+
+/// How many of a batch also run under the checkers of memory and threads.
+const CHECKED: usize = 25;
+
+/// Returns the trace of each program, which begins with its seed.
+fn traces(mut command: Command, first_seed: u64, count: usize) -> Vec<String> {
+    command.args([first_seed.to_string(), count.to_string()]);
+    let (code, text) = output_within(&mut command, Duration::from_secs(120));
+    assert_eq!(code, 0, "{command:?}:\n{text}");
+    let traces: Vec<String> = text.split("seed ").skip(1).map(str::to_owned).collect();
+    assert_eq!(traces.len(), count);
+    traces
+}
+
+/// `reentry` begins a line that shows the kind of re-entry that this library has.
+fn compare(threading: Threading, reentry: &str) {
+    let count =
+        std::env::var("OXKEEPER_PROGRAMS").map_or(BATCH, |text| text.parse().expect("a number"));
+    let build = |flags| compile("generated.cc", threading, Implementation::Original, flags);
+    let program = build(&[]);
+    let for_races = (threading == Threading::Multi).then(|| build(&["-fsanitize=thread"]));
+    for first_seed in (oxkeeper_testkit::seed()..).take(count).step_by(BATCH) {
+        let expected =
+            traces(on(&program.path, threading, Implementation::Original), first_seed, BATCH);
+        for line in ["session -112", "session 1", "watcher", "  close", ": -116", reentry] {
+            assert!(expected.iter().any(|trace| trace.contains(line)), "no program has {line:?}");
+        }
+        let mut runs = vec![
+            (on(&program.path, threading, Implementation::Ours), BATCH),
+            (under_valgrind(&program.path, threading), CHECKED),
+        ];
+        runs.extend(
+            for_races.iter().map(|it| (run_with_race_detector_as_installed(&it.path), CHECKED)),
+        );
+        for (command, count) in runs {
+            for (ours, original) in traces(command, first_seed, count).iter().zip(&expected) {
+                assert!(ours == original, "original, seed {original}\nours, seed {ours}");
+            }
+        }
+    }
+}
+
+#[test]
+fn threaded_programs_have_the_originals_trace() {
+    compare(Threading::Multi, "synchronous");
+}
+
+#[test]
+fn single_threaded_programs_have_the_originals_trace() {
+    compare(Threading::Single, "    completion");
+}

@@ -1,0 +1,45 @@
+//! Runs `lifecycle.cc`: fork, daemon, exceptions, DNS outages, probes and timeouts in the C library.
+
+use std::process::Command;
+use std::time::Duration;
+
+use oxkeeper_compat_tests::c_library::{
+    Implementation, Threading, compile, compile_static, output, output_within,
+    run_with_race_detector_as_installed, under_valgrind,
+};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
+
+/// Less than the program's session timeout, so that an expiry cannot pass for a close.
+const TIMEOUT: Duration = Duration::from_secs(55);
+
+fn run(mut command: Command) {
+    let server = Server::start(Subject::Oxkeeper, &Options::usual());
+    let (code, text) = output_within(command.arg(server.address().to_string()), TIMEOUT);
+    assert_eq!(code, 0, "{text}");
+}
+
+#[test]
+fn with_threads_under_valgrind() {
+    let program = compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &[]);
+    run(under_valgrind(&program.path, Threading::Multi));
+}
+
+#[test]
+fn with_threads_under_thread_sanitizer() {
+    let program =
+        compile("lifecycle.cc", Threading::Multi, Implementation::Ours, &["-fsanitize=thread"]);
+    run(run_with_race_detector_as_installed(&program.path));
+}
+
+/// Exceptions need the unwinding support of Rust, of which the program then has two copies.
+#[test]
+fn without_threads_and_linked_statically_beside_another_rust_library() {
+    let directory = TemporaryDirectory::new();
+    let (source, other) = (directory.path.join("other.rs"), directory.path.join("libother.a"));
+    std::fs::write(&source, r#"#[no_mangle] pub extern "C" fn other() { println!(); }"#)
+        .expect("written");
+    output(Command::new("rustc").arg("--crate-type=staticlib").arg(source).arg("-o").arg(&other));
+    let flags = ["-Wl,--undefined=other,--strip-debug", other.to_str().expect("text")];
+    let program = compile_static("lifecycle.cc", Threading::Single, &flags);
+    run(under_valgrind(&program.path, Threading::Single));
+}
