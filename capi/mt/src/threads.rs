@@ -40,7 +40,7 @@ struct Requests {
     is_asleep: bool,
 }
 
-/// The state shared by the threads and the callers. Lock `connection` before `requests`.
+/// The state shared by the threads and the callers. Lock `requests` last.
 struct Shared {
     connection: Mutex<Connection>,
     requests: Mutex<Requests>,
@@ -49,6 +49,8 @@ struct Shared {
     common: Arc<Common>,
     chroot: Chroot,
     server: Mutex<Option<SocketAddr>>,
+    /// The I/O thread and the callback thread, in the order in which they end.
+    running: Mutex<Vec<Thread>>,
 }
 
 impl Shared {
@@ -234,8 +236,6 @@ fn run_connection(shared: &Shared) {
 /// The engine with threads.
 struct Threads {
     shared: Arc<Shared>,
-    /// The I/O thread and the callback thread, in the order in which they end.
-    running: Mutex<Vec<Thread>>,
 }
 
 /// Creates the engine. [`Engine::start_callbacks`] starts its threads.
@@ -250,32 +250,44 @@ pub fn make(options: StartOptions) -> io::Result<Box<dyn Engine>> {
         common: options.common.clone(),
         chroot: options.client.chroot.clone(),
         server: Mutex::new(None),
+        running: Mutex::default(),
         connection: Mutex::new(Connection::new(options, Decoding::Eager)),
     };
-    Ok(Box::new(Threads { shared: Arc::new(shared), running: Mutex::default() }))
+    Ok(Box::new(Threads { shared: Arc::new(shared) }))
 }
 
 /// Runs callbacks until the end of the queue. This is the callback thread.
-fn run_callbacks(handle: &Arc<Handle>, queue: &Queue) {
+fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
     let mut scratch = Scratch::default();
     let mut taken = Vec::new();
-    while queue.take(&mut taken) {
+    while shared.queue.take(&mut taken) {
         for delivery in taken.iter().flat_map(Batch::iter) {
             // SAFETY: no lock is held, and only this thread runs callbacks.
             unsafe { handle.deliver(delivery, &mut scratch) };
         }
     }
+    join_threads(shared.running.lock());
     handle.release();
+}
+
+/// Waits for the threads that end before the calling one, and detaches the rest. The I/O thread,
+/// on which a log callback may close the handle, leaves that to the callback thread.
+fn join_threads(mut running: MutexGuard<'_, Vec<Thread>>) {
+    if !running.first().is_some_and(Thread::is_current) {
+        let threads = std::mem::take(&mut *running);
+        drop(running);
+        threads.into_iter().take_while(|thread| !thread.is_current()).for_each(Thread::join);
+    }
 }
 
 impl Engine for Threads {
     fn start_callbacks(&self, handle: &Arc<Handle>) -> io::Result<()> {
         // Locked until both run, because the first callback may already close the handle.
-        let mut running = self.running.lock();
+        let mut running = self.shared.running.lock();
         let shared = self.shared.clone();
         running.push(Thread::spawn(move || run_connection(&shared))?);
         let (handle, shared) = (handle.clone(), self.shared.clone());
-        running.push(Thread::spawn(move || run_callbacks(&handle, &shared.queue))?);
+        running.push(Thread::spawn(move || run_callbacks(&handle, &shared))?);
         Ok(())
     }
 
@@ -304,22 +316,21 @@ impl Engine for Threads {
 
     fn close(&self, handle: &Arc<Handle>) {
         let lifecycle = &self.shared.common.lifecycle;
-        if !lifecycle.begin_close() {
-            return;
-        }
         if !lifecycle.is_owner() {
             // The session and the outstanding callbacks belong to the parent. The memory stays,
             // because its threads hold references.
             if let Some(mut connection) = self.shared.connection.try_lock() {
                 connection.drop_link();
             }
+            lifecycle.begin_close();
             return handle.release();
         }
-        self.shared.wake_io_thread(self.shared.requests.lock());
-        // A callback can wait neither for its own thread nor for one that ends later. Those
-        // complete the close after it has returned.
-        let running = std::mem::take(&mut *self.running.lock());
-        running.into_iter().take_while(|thread| !thread.is_current()).for_each(Thread::join);
+        // Locked first, so that the callback thread cannot detach itself before we wait for it.
+        let running = self.shared.running.lock();
+        if lifecycle.begin_close() {
+            self.shared.wake_io_thread(self.shared.requests.lock());
+            join_threads(running);
+        }
     }
 
     fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int {
