@@ -15,18 +15,19 @@ impl Handle {
     ///
     /// # Safety
     /// Called without a lock, and by one thread at a time.
+    #[inline]
     pub unsafe fn deliver(&self, delivery: Delivery<'_>, scratch: &mut Scratch) {
         match delivery {
             Delivery::Completed(completion) => {
                 if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
-                    let ((_, name), xid) =
-                        (lines::completion_type(completion.op), Number(completion.xid.into()));
+                    let xid = Number(completion.xid.into());
                     let (rc, failed) = (completion.error.0, i32::from(completion.error.0 != 0));
                     log!(
                         self.common.log(),
                         Debug,
                         c"deserialize_response",
-                        "Calling COMPLETION_{name} for xid={xid} failed={failed} rc={rc}"
+                        "Calling COMPLETION_{} for xid={xid} failed={failed} rc={rc}",
+                        lines::completion_type(completion.op).1
                     );
                     // SAFETY: the tag of an asynchronous request, which completes once.
                     unsafe {

@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Requests are accepted, and events are queued.
-    Open,
+    Open = 0,
     /// Requests are refused, and no event is queued any more. The remaining callbacks run and may
     /// use the handle.
-    Closing,
+    Closing = 1,
     /// No callback runs any more. The memory is freed when the last call leaves the library.
-    Closed,
+    Closed = 2,
 }
 
 /// The number of forks between the process that created the first handle and this one.
@@ -56,8 +56,11 @@ impl Lifecycle {
 
     /// Returns the current stage.
     pub fn stage(&self) -> Stage {
-        [Stage::Open, Stage::Closing, Stage::Closed]
-            [usize::from(self.stage.load(Ordering::Acquire))]
+        match self.stage.load(Ordering::Acquire) {
+            0 => Stage::Open,
+            1 => Stage::Closing,
+            _ => Stage::Closed,
+        }
     }
 
     /// Checks whether the handle accepts requests.

@@ -41,7 +41,7 @@ impl Probe {
 
     /// Reads and writes once. Both would block while the socket is being connected.
     fn advance(&mut self) -> io::Result<()> {
-        let mut buffer = [0; 4096];
+        let mut buffer = vec![0; 16 << 10];
         match (self.stream.read(&mut buffer), &mut self.tls) {
             (Ok(0), _) => return Err(ErrorKind::UnexpectedEof.into()),
             (Ok(count), Some(tls)) => tls.receive(&buffer[..count], &mut self.answer)?,

@@ -261,9 +261,11 @@ fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
     let mut scratch = Scratch::default();
     let mut taken = Vec::new();
     while shared.queue.take(&mut taken) {
-        for delivery in taken.iter().flat_map(Batch::iter) {
-            // SAFETY: no lock is held, and only this thread runs callbacks.
-            unsafe { handle.deliver(delivery, &mut scratch) };
+        for batch in &taken {
+            for delivery in batch.iter() {
+                // SAFETY: no lock is held, and only this thread runs callbacks.
+                unsafe { handle.deliver(delivery, &mut scratch) };
+            }
         }
     }
     join_threads(shared.running.lock());

@@ -100,6 +100,7 @@ impl Batch {
     }
 
     /// Appends a copy of a delivery.
+    #[inline(always)]
     pub fn push(&mut self, delivery: Delivery<'_>) {
         match delivery {
             Delivery::Completed(Completion { tag, op, xid, error, zxid, body }) => {
@@ -125,6 +126,7 @@ impl Batch {
     }
 
     /// Appends an output of the client if it is for the user, and returns all others.
+    #[inline]
     pub fn take_output<'a>(&mut self, output: Output<'a>) -> Option<Output<'a>> {
         match output {
             Output::Completed(completion) => self.push(Delivery::Completed(completion)),

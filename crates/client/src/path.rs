@@ -6,17 +6,17 @@ pub fn is_valid(path: &[u8], is_sequential: bool) -> bool {
     if path == b"/" {
         return true;
     }
-    if path.first() != Some(&b'/') || path.iter().any(|byte| *byte < 0x1f) {
-        return false;
-    }
-    let mut components = path[1..].split(|byte| *byte == b'/').peekable();
-    while let Some(component) = components.next() {
-        let may_be_anything = is_sequential && components.peek().is_none();
-        if !may_be_anything && matches!(component, b"" | b"." | b"..") {
-            return false;
+    let [b'/', rest @ ..] = path else { return false };
+    let is_name = |component: &[u8]| !matches!(component, b"" | b"." | b"..");
+    let mut start = 0;
+    for (at, byte) in rest.iter().enumerate() {
+        match byte {
+            b'/' if is_name(&rest[start..at]) => start = at + 1,
+            b'/' | ..0x1f => return false,
+            _ => {}
         }
     }
-    true
+    is_sequential || is_name(&rest[start..])
 }
 
 #[cfg(test)]

@@ -30,17 +30,34 @@ pub fn created(body: &[u8]) -> Result<(&[u8], Option<Stat>), JuteError> {
 ///
 /// # Errors
 /// The body has another format.
+#[inline(always)]
 pub fn stat(body: &[u8]) -> Result<Stat, JuteError> {
-    Stat::read(&mut reader(body))
+    // Most replies have one. Unlike in `Stat::read`, the compiler checks the length only once.
+    const STAT_BYTES: usize = 68;
+    let mut r = reader(body.first_chunk::<STAT_BYTES>().ok_or(JuteError::EndOfInput)?);
+    Ok(Stat {
+        czxid: r.long()?,
+        mzxid: r.long()?,
+        ctime: r.long()?,
+        mtime: r.long()?,
+        version: r.int()?,
+        cversion: r.int()?,
+        aversion: r.int()?,
+        ephemeral_owner: r.long()?,
+        data_length: r.int()?,
+        num_children: r.int()?,
+        pzxid: r.long()?,
+    })
 }
 
 /// Decodes the reply to getData and reconfig. Null data is `None`.
 ///
 /// # Errors
 /// The body has another format.
+#[inline(always)]
 pub fn data(body: &[u8]) -> Result<(Option<&[u8]>, Stat), JuteError> {
     let mut r = reader(body);
-    Ok((r.buffer()?, Stat::read(&mut r)?))
+    Ok((r.buffer()?, stat(r.rest())?))
 }
 
 /// Decodes the reply to sync, which is the path of the request.
