@@ -702,8 +702,9 @@ fn clients_spread_evenly_when_servers_come_and_go() {
         let expected = CLIENTS as f64 / servers as f64;
         // Allows six standard deviations.
         let slack = 6.0 * expected.sqrt();
-        // The original is slow with many handles, so two cases are enough.
-        let implementations = if before == (1, 9) { BOTH } else { OURS };
+        // The original is slow with many handles, so only the soak runs it, on two cases.
+        let is_long = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
+        let implementations = if is_long && before == (1, 9) { BOTH } else { OURS };
         for implementation in implementations {
             let text = spread(*implementation);
             let counts: Vec<(usize, f64)> = text
