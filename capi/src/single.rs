@@ -2,7 +2,7 @@
 //! `zookeeper_interest` returns and then calls `zookeeper_process`; callbacks run inside these
 //! functions and `zookeeper_close`.
 //!
-//! A callback may call any of them again, close the handle, or throw. So messages are decoded one at
+//! A callback may call any of them again, close the handle, or throw. Messages are decoded one at
 //! a time, as in Apache's C client, and whatever is not yet delivered stays in the handle.
 
 use crate::completion::Scratch;

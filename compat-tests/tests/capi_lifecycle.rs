@@ -1,4 +1,4 @@
-//! Runs `lifecycle.cc`: fork, daemon, exceptions, DNS outages, probes and timeouts in the C library.
+//! Runs `lifecycle.cc`: fork, daemon, exceptions, DNS outages, probes and timeouts.
 
 use std::process::Command;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use crate::processor::Processor;
 /// Only weakly referenced, so that the shared libraries leave it out: see `capi/src/linked.c`.
 const STATIC_ONLY: &str = "oxkeeper_static_openssl";
 
-/// Links the archive `from` into one object, makes its other symbols local, and archives it as `to`.
+/// Links `from` into one object, makes its other symbols local, and archives it as `to`.
 pub fn prelink(processor: Processor, from: &Path, to: &Path, strips: bool) -> Result<(), String> {
     let tool = |name| Command::new(processor.tool(name));
     let symbols = text(tool("readelf").args(["--wide", "--symbols"]).arg(from))?;
