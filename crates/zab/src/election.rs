@@ -453,7 +453,9 @@ impl Election {
     pub fn tick(&mut self, now_ms: u64) {
         match self.phase {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.settle(self.proposal),
-            Phase::Voting if now_ms >= self.resend_at_ms => {
+            Phase::Voting if Some(now_ms) >= self.next_timer_ms() => {
+                // The answers repeat the votes that were ignored until now.
+                self.unreachable.advance(now_ms);
                 let urgent_ms = if self.is_urgent {
                     URGENT_WAIT_MS.max(self.options.min_notification_ms)
                 } else {
@@ -483,7 +485,7 @@ impl Election {
     pub fn next_timer_ms(&self) -> Option<u64> {
         match self.phase {
             Phase::Finalizing { until_ms } => Some(until_ms),
-            Phase::Voting => Some(self.resend_at_ms),
+            Phase::Voting => Some(self.resend_at_ms.min(self.unreachable.next_timer_ms())),
             Phase::Idle | Phase::Settled { .. } => None,
         }
     }
@@ -600,7 +602,6 @@ impl Election {
 
     /// Handles the queued notifications until none is left or the election has ended.
     fn drain(&mut self, now_ms: u64) {
-        self.unreachable.advance(now_ms);
         while let Some((from, notification)) = self.next_waiting() {
             if matches!(self.phase, Phase::Finalizing { .. }) {
                 if !self.is_better(&vote_of(&notification, 0)) && !self.is_later(&notification) {

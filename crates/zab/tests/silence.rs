@@ -278,7 +278,7 @@ fn a_standstill_of_all_members_elects_nobody() {
     let mut world = World::new(None);
     world.now_ms += 10_000;
     (0..3).for_each(|at| world.peers[at].handle(world.now_ms, Input::Tick));
-    world.exchange();
+    assert!(!world.peers.iter().any(Peer::is_isolated));
     world.run(3000);
     assert_eq!(world.roles(), [Role::Following, Role::Following, Role::Leading]);
     assert_eq!(world.found_after(ElectionCause::Silence), [0; 3]);

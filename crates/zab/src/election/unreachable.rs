@@ -54,6 +54,12 @@ impl Unreachable {
         (self.began_ms, self.elapsed_ms) = (now_ms, 0);
     }
 
+    /// When [`Self::advance`] makes more servers eligible.
+    pub(super) fn next_timer_ms(&self) -> u64 {
+        let next_ms = [AVOID_EARLIER_MS, AVOID_MS].into_iter().find(|ms| *ms > self.elapsed_ms);
+        next_ms.filter(|_| !self.failed_ms.is_empty()).map_or(u64::MAX, |ms| self.began_ms + ms)
+    }
+
     pub(super) fn advance(&mut self, now_ms: u64) {
         self.elapsed_ms = now_ms.saturating_sub(self.began_ms);
     }
