@@ -105,6 +105,16 @@ impl Servers {
         Update::Move
     }
 
+    /// Moves these addresses to the end of the round. Only the current server comes later, because
+    /// it will just have failed.
+    pub fn postpone(&mut self, late: &[SocketAddr]) {
+        if !late.is_empty() {
+            self.addresses.rotate_left(std::mem::take(&mut self.next));
+            self.addresses
+                .sort_by_key(|address| (Some(*address) == self.current, late.contains(address)));
+        }
+    }
+
     /// Moves on to the next server and returns it. `None` if the list is empty.
     pub fn advance(&mut self) -> Option<SocketAddr> {
         self.current = self.take_next();

@@ -51,6 +51,29 @@ fn a_failed_lookup_keeps_the_addresses_and_the_name() {
 }
 
 #[test]
+fn a_reused_address_belongs_to_the_name_that_resolves() {
+    let mut world = looking_up();
+    world.input(Input::Resolved(vec![vec![address(2)], vec![]]));
+    assert_eq!(world.client.host_of(address(2)), "one");
+}
+
+#[test]
+fn a_stale_address_is_tried_after_the_others_and_briefly() {
+    let mut world = World::new(options("one:1,two:2,three:3"));
+    world.input(Input::Resolved(vec![vec![address(1)], vec![address(2)], vec![address(3)]]));
+    world.accept(SESSION, false);
+    world.link_down();
+    world.pass(0);
+    world.input(Input::Resolved(vec![vec![address(1)], vec![], vec![address(3)]]));
+    for (port, limit_ms) in [(3, TIMEOUT_MS * 2 / 3), (2, TIMEOUT_MS / 10)] {
+        assert_eq!(world.seen.back(), Some(&Seen::Connect(address(port))));
+        assert_eq!(world.client.next_timer_ms(), Some(world.now_ms + limit_ms));
+        world.link_down();
+        world.pass(0);
+    }
+}
+
+#[test]
 fn a_hanging_lookup_delays_neither_pings_nor_failover() {
     let mut world = looking_up();
     for _ in 0..9 {

@@ -65,6 +65,12 @@ impl Client {
 
     /// Returns when the connection counts as dead, unless the server sends something.
     pub(super) fn silence_ends_ms(&self) -> u64 {
+        // An attempt at a server that may be gone must leave time for the others.
+        if matches!(self.phase, Phase::Connecting | Phase::Tls | Phase::Handshake)
+            && self.servers.current().is_some_and(|server| self.lookup.stale.contains(&server))
+        {
+            return self.link.last_received_ms + self.session.timeout_ms.div_ceil(10);
+        }
         self.link.last_received_ms + self.session.silence_limit_ms()
     }
 

@@ -19,6 +19,9 @@ pub(super) struct HostLookup {
     outdated: u32,
     /// The last addresses that each host had.
     known: Vec<(HostPort, Vec<SocketAddr>)>,
+    /// The last addresses of names that fail while others resolve. Such a server may be gone, as a
+    /// deleted pod is, and its address may drop all packets.
+    pub stale: Vec<SocketAddr>,
 }
 
 /// What an answer is worth.
@@ -33,20 +36,34 @@ enum Answer {
 
 impl HostLookup {
     pub fn new(now_ms: u64) -> Self {
-        Self { is_due: true, last_asked_ms: now_ms, unanswered: 0, outdated: 0, known: Vec::new() }
+        Self {
+            is_due: true,
+            last_asked_ms: now_ms,
+            unanswered: 0,
+            outdated: 0,
+            known: Vec::new(),
+            stale: Vec::new(),
+        }
     }
 
     /// Records one list of addresses for each host, and returns the addresses to use. A host
     /// without any keeps its last ones: a DNS outage says nothing about the server.
     fn merge(&mut self, hosts: &[HostPort], found: Vec<Vec<SocketAddr>>) -> Vec<SocketAddr> {
         let before = std::mem::take(&mut self.known);
+        let fresh = found.concat();
         let mut found = found.into_iter();
         for host in hosts {
-            let last = || Some(before.iter().find(|(known, _)| known == host)?.1.clone());
+            let last = || {
+                let (_, last) = before.iter().find(|(known, _)| known == host)?;
+                // An address that has passed to another host must be verified by that host's name.
+                Some(last.iter().copied().filter(|address| !fresh.contains(address)).collect())
+            };
             let addresses = found.next().filter(|addresses| !addresses.is_empty()).or_else(last);
             self.known.push((host.clone(), addresses.unwrap_or_default()));
         }
         let known = self.known.iter().flat_map(|(_, addresses)| addresses.iter().copied());
+        let is_stale = |address: &SocketAddr| !fresh.is_empty() && !fresh.contains(address);
+        self.stale = known.clone().filter(is_stale).collect();
         known.chain(found.flatten()).collect()
     }
 
@@ -82,6 +99,7 @@ impl Client {
             Some(addresses) => {
                 self.lookup.outdate();
                 self.lookup.known.clear();
+                self.lookup.stale.clear();
                 self.take_addresses(addresses);
             }
             None if self.phase == Phase::Over => {}
@@ -176,6 +194,7 @@ impl Client {
     fn take_addresses(&mut self, addresses: Vec<SocketAddr>) {
         self.lookup.is_due = false;
         let update = self.servers.update(addresses);
+        self.servers.postpone(&self.lookup.stale);
         match self.phase {
             Phase::Resolving { .. } => self.connect_next(),
             Phase::Connecting
