@@ -100,8 +100,9 @@ impl Inner {
         }
     }
 
-    /// Handles the timers, and returns the code for `zookeeper_interest`.
-    fn tick(&mut self) -> c_int {
+    /// Handles the timers, and returns the code for `zookeeper_interest` and whether a timer or a
+    /// failed attempt has made callbacks due.
+    fn tick(&mut self) -> (c_int, bool) {
         let connection = &mut self.connection;
         if let Some(late_ms) = self.due_ms.take().and_then(|due| now_ms().checked_sub(due))
             && late_ms > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
@@ -109,16 +110,21 @@ impl Inner {
             let text = format!("Exceeded deadline by {late_ms}ms");
             connection.lines.push((Level::Warn, c"zookeeper_interest", text));
         }
+        let queued = connection.deliveries.len();
         // Leaving for a read-write server is no timeout.
         connection.poll_probe();
         let had_link = connection.has_link();
+        let is_attempt_due =
+            !had_link && connection.client.next_timer_ms().is_some_and(|due| due <= now_ms());
         connection.handle(Input::Tick);
         let is_lost = had_link && !connection.has_link();
-        match connection.client.state() {
+        let has_failed = (had_link || is_attempt_due) && !connection.has_link();
+        let rc = match connection.client.state() {
             State::Expired => ZSESSIONEXPIRED,
             State::Lost if is_lost => ZOPERATIONTIMEOUT,
             _ => ZOK,
-        }
+        };
+        (rc, has_failed || connection.deliveries.len() > queued)
     }
 
     /// Returns what the application has to wait for.
@@ -368,9 +374,13 @@ impl Engine for Single {
 
     fn interest(&self, handle: &Arc<Handle>) -> (c_int, Interest) {
         self.enter(handle, |is_outermost| {
-            let rc =
-                if self.common.status.state() < 0 { ZINVALIDSTATE } else { self.with(Inner::tick) };
-            if is_outermost || !matches!(rc, ZOK | ZINVALIDSTATE) {
+            let (rc, are_callbacks_due) = if self.common.status.state() < 0 {
+                (ZINVALIDSTATE, false)
+            } else {
+                self.with(Inner::tick)
+            };
+            // A nested loop may be waiting for them, and without a socket it cannot `process`.
+            if is_outermost || are_callbacks_due {
                 self.deliver(handle, false, rc);
             }
             self.run_blocking_tasks(handle);

@@ -244,6 +244,30 @@ static void a_daemon_owns_the_session_that_it_drives()
     zookeeper_close(zh);
 }
 
+static bool is_network_down;
+
+extern "C" int connect(int fd, const sockaddr *address, socklen_t length)
+{
+    if (is_network_down)
+        return errno = ENETUNREACH, -1;
+    return ((decltype(&connect))dlsym(RTLD_NEXT, "connect"))(fd, address, length);
+}
+
+static void a_nested_loop_hears_of_an_unreachable_network()
+{
+    static zhandle_t *zh = open_handle();
+    auto move_and_wait = [](int rc, const Stat *, const void *) {
+        is_network_down = true;
+        REQUIRE(zoo_set_servers(zh, Listener().host().c_str()) == ZOK);
+        AWAIT(zh, last_state == ZOO_CONNECTING_STATE);
+        REQUIRE(exists(zh, "/") == ZCONNECTIONLOSS);
+        is_network_down = false;
+        answer = rc;
+    };
+    REQUIRE(result(zh, zoo_aexists(zh, "/", 0, move_and_wait, NULL)) == ZOK);
+    zookeeper_close(zh);
+}
+
 static void a_close_survives_exceptions()
 {
     zhandle_t *zh = open_handle();
@@ -286,6 +310,7 @@ int main(int count, char **words)
     RUN(a_callback_may_end_its_thread);
 #else
     RUN(a_daemon_owns_the_session_that_it_drives);
+    RUN(a_nested_loop_hears_of_an_unreachable_network);
     RUN(a_close_survives_exceptions);
 #endif
 #endif
