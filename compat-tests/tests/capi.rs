@@ -298,9 +298,7 @@ fn layout_program() -> String {
         let code = line
             .split_once(" = ")
             .map(|(name, _)| name)
-            .filter(|name| name.starts_with('Z') && !name.contains(' '))
-            // An extension.
-            .filter(|name| !name.starts_with("ZWATCHTYPE_PERSISTENT"));
+            .filter(|name| name.starts_with('Z') && !name.contains(' '));
         let macro_ = line
             .strip_prefix("#define ")
             .filter(|rest| rest.split(' ').count() == 2 && !rest.contains('"'));
@@ -368,6 +366,11 @@ fn sizes_offsets_and_values_are_the_same_in_c_and_in_cpp() {
 
 #[test]
 fn headers_compile_without_warnings_in_old_and_new_languages() {
+    /// A switch over the original's values stays complete, and ours have the same type.
+    const WATCHER_TYPES: &str = "ZooWatcherType f(ZooWatcherType type) {
+        switch (type) { case ZWATCHTYPE_CHILD: case ZWATCHTYPE_DATA: case ZWATCHTYPE_ANY: break; }
+        return ZWATCHTYPE_PERSISTENT;
+    }";
     for (compiler, language, standard) in [
         ("gcc", "c", "gnu99"),
         ("gcc", "c", "c11"),
@@ -385,7 +388,9 @@ fn headers_compile_without_warnings_in_old_and_new_languages() {
         ] {
             let directory = TemporaryDirectory::new();
             let source = directory.path.join("one");
-            std::fs::write(&source, format!("#include <zookeeper/{header}>\n")).expect("written");
+            let usage = if header == "zookeeper_ext.h" { WATCHER_TYPES } else { "" };
+            std::fs::write(&source, format!("#include <zookeeper/{header}>\n{usage}"))
+                .expect("written");
             let mut command = Command::new(compiler);
             command
                 .args([

@@ -392,14 +392,12 @@ ZOOAPI void zoo_deterministic_conn_order(int yesOrNo);
 /* The version of the library: ZOO_VERSION of its own headers. */
 ZOOAPI const char *zoo_version_str(void);
 
-/* Which watches to remove: of children, of data and existence, or all. The last two are for zookeeper_ext.h. */
-typedef enum {
-    ZWATCHTYPE_CHILD = 1,
-    ZWATCHTYPE_DATA = 2,
-    ZWATCHTYPE_ANY = 3,
-    ZWATCHTYPE_PERSISTENT = 4,
-    ZWATCHTYPE_PERSISTENT_RECURSIVE = 5
-} ZooWatcherType;
+/* Which watches to remove: of children, of data and existence, or all. */
+typedef enum
+#if defined(__cplusplus) && __cplusplus >= 201103L
+    : int /* makes room for the values of zookeeper_ext.h */
+#endif
+{ ZWATCHTYPE_CHILD = 1, ZWATCHTYPE_DATA = 2, ZWATCHTYPE_ANY = 3 } ZooWatcherType;
 
 /*
  * Removes one watcher, or all watchers, of a path. local: here only, without asking the server.

@@ -18,6 +18,12 @@ enum ZOO_EXT_ERRORS { ZREQUESTTIMEOUT = -122, ZQUOTAEXCEEDED = -125 };
 /* How a persistent watch looks at the tree: at the node and its children, or at all below it. */
 typedef enum { ZADDWATCH_PERSISTENT = 0, ZADDWATCH_PERSISTENT_RECURSIVE = 1 } ZooAddWatchMode;
 
+/* More types for zoo_aremove_watches and its kin. Within ZooWatcherType they would make an existing switch incomplete.
+ * The enumerators are for binding generators; the macros give them the type of the parameter. */
+enum { ZWATCHTYPE_PERSISTENT = 4, ZWATCHTYPE_PERSISTENT_RECURSIVE = 5 };
+#define ZWATCHTYPE_PERSISTENT ((ZooWatcherType)4)
+#define ZWATCHTYPE_PERSISTENT_RECURSIVE ((ZooWatcherType)5)
+
 /*
  * Options of zookeeper_init_ext. Start from ZOO_OPTIONS_INIT, or fill the structure with zeros and set size. 0 and NULL
  * are the defaults, and flags are 0 or 1. Later versions only append members. Strings are copied; files are PEM.
