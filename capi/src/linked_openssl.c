@@ -22,6 +22,7 @@ any_function oxkeeper_static_openssl(const char *name)
     FIND(SSL_set1_host);
     FIND(SSL_set_hostflags);
     FIND(X509_VERIFY_PARAM_set1_ip_asc);
+    FIND(X509_VERIFY_PARAM_set_flags);
     FIND(SSL_free);
     FIND(SSL_set_bio);
     FIND(SSL_connect);

@@ -20,6 +20,7 @@ const CTRL_SET_MIN_PROTO_VERSION: c_int = 123;
 const CTRL_GET_MIN_PROTO_VERSION: c_int = 130;
 const TLS1_2_VERSION: c_long = 0x303;
 const NO_PARTIAL_WILDCARDS: c_uint = 4;
+const PARTIAL_CHAIN: c_ulong = 0x80000;
 
 /// Marks codes of OpenSSL 3 that are an errno.
 const SYSTEM_ERROR: c_ulong = 1 << 31;
@@ -48,6 +49,7 @@ system_library! {
         SSL_set1_host: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
         SSL_set_hostflags: unsafe extern "C" fn(Pointer, c_uint),
         X509_VERIFY_PARAM_set1_ip_asc: unsafe extern "C" fn(Pointer, *const c_char) -> c_int,
+        X509_VERIFY_PARAM_set_flags: unsafe extern "C" fn(Pointer, c_ulong) -> c_int,
         SSL_free: unsafe extern "C" fn(Pointer),
         SSL_set_bio: unsafe extern "C" fn(Pointer, Pointer, Pointer),
         SSL_connect: unsafe extern "C" fn(Pointer) -> c_int,
@@ -247,6 +249,8 @@ impl TlsLayer {
         let is_set = unsafe {
             let minimum = (openssl.SSL_ctrl)(ssl, CTRL_GET_MIN_PROTO_VERSION, 0, ptr::null());
             (openssl.SSL_set_hostflags)(ssl, NO_PARTIAL_WILDCARDS);
+            // As in a Java truststore, the given CA need not be a root.
+            (openssl.X509_VERIFY_PARAM_set_flags)((openssl.SSL_get0_param)(ssl), PARTIAL_CHAIN);
             let verifies = match verification {
                 Verification::Legacy | Verification::Chain => 1,
                 Verification::ChainAndName if is_address => {

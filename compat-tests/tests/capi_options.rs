@@ -32,6 +32,8 @@ const CASES: &[(&str, &str)] = &[
     ("tls_server_name=other.test tls_skip_hostname_verification=1", CERTIFICATE),
     ("tls_ca_file=client.crt", "certificate verify failed"),
     ("tls_ca_file=client.crt tls_skip_hostname_verification=1", "certificate verify failed"),
+    ("tls_ca_file=server.crt", CERTIFICATE),
+    ("tls_ca_file=server.crt tls_server_name=other.test", "hostname mismatch"),
     ("size=0", "Invalid argument: size"),
     ("size=-1", "Invalid argument: size"),
     ("later=1", "needs a newer library"),
