@@ -604,7 +604,11 @@ impl Election {
     fn drain(&mut self, now_ms: u64) {
         while let Some((from, notification)) = self.next_waiting() {
             if matches!(self.phase, Phase::Finalizing { .. }) {
-                if !self.is_better(&vote_of(&notification, 0)) && !self.is_later(&notification) {
+                let vote = vote_of(&notification, 0);
+                if !self.is_better(&vote)
+                    && !self.is_later(&notification)
+                    && !self.is_defection(from, &vote)
+                {
                     // Java begins the wait anew here. A voter that has missed a vote repeats its
                     // own as often as the wait is long while its clients wait, and would keep the
                     // others from ever deciding.

@@ -61,6 +61,16 @@ impl Election {
                 > (decision.election_epoch, self.rank(&decision))
     }
 
+    /// Returns whether a voter has left the proposal for a candidate that this server avoids. The
+    /// proposal may have no quorum without it, and both candidates would fail in every round.
+    pub(super) fn is_defection(&self, from: Sid, vote: &Vote) -> bool {
+        vote.state == PeerState::Looking
+            && vote.election_epoch == self.round
+            && self.unreachable.is_avoided(vote.leader)
+            && self.rank(vote) > self.rank(&self.proposal)
+            && self.received.get(&from).is_some_and(|last| last.agrees_with(&self.proposal))
+    }
+
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.
     pub(crate) fn is_backer(&self, sid: Sid) -> bool {
         self.backers.contains(&sid)
