@@ -238,10 +238,11 @@ impl Core {
         let mut returning: Vec<_> = learning.returning.into_iter().collect();
         returning.sort_by_key(|(session, _)| *session);
         for (session, waiting) in returning {
-            let inputs = waiting.into_iter().map(|(connection, timeout_ms)| Input::ReopenSession {
-                connection,
+            let open = waiting.into_iter().filter(|request| !request.is_abandoned);
+            let inputs = open.map(|request| Input::ReopenSession {
+                connection: request.connection,
                 session,
-                timeout_ms,
+                timeout_ms: request.timeout_ms,
             });
             self.keeping.session_requests.extend(inputs);
         }
@@ -413,8 +414,11 @@ impl Core {
     }
 
     /// Drops the requests of a connection that has ended.
-    pub(super) fn drop_held(&mut self, connection: ConnId) {
+    pub(super) fn drop_held(&mut self, session: SessionId, connection: ConnId) {
         // Its client may have resumed the session elsewhere, which this request would undo.
+        if let Role::Learning(learning) = &mut self.role {
+            learning.abandon(session, connection);
+        }
         self.keeping.session_requests.retain(
             |request| !matches!(request, Input::ReopenSession { connection: of, .. } if *of == connection),
         );

@@ -19,9 +19,24 @@ use std::collections::VecDeque;
 /// What a learner waits for.
 #[derive(Default)]
 pub(super) struct Learning {
-    /// Clients that resume a session and wait for the leader's answer, oldest question first. With
-    /// each the timeout.
-    pub returning: HashMap<SessionId, VecDeque<(ConnId, i32)>>,
+    /// Clients that resume a session and wait for the leader's answer, oldest question first.
+    pub returning: HashMap<SessionId, VecDeque<Revalidation>>,
+}
+
+/// A request to resume a session that the leader has not answered.
+pub(super) struct Revalidation {
+    pub connection: ConnId,
+    pub timeout_ms: i32,
+    /// The connection has ended. The entry stays, since answers are matched by their order.
+    pub is_abandoned: bool,
+}
+
+impl Learning {
+    pub fn abandon(&mut self, session: SessionId, connection: ConnId) {
+        for request in self.returning.get_mut(&session).into_iter().flatten() {
+            request.is_abandoned |= request.connection == connection;
+        }
+    }
 }
 
 /// Sessions.
@@ -64,7 +79,8 @@ impl Core {
     /// earlier connection here may no longer write: behind this question, the leader would take its
     /// writes for those of the new connection.
     pub(super) fn revalidate(&mut self, connection: ConnId, session: SessionId, timeout_ms: i32) {
-        self.learning().returning.entry(session).or_default().push_back((connection, timeout_ms));
+        let request = Revalidation { connection, timeout_ms, is_abandoned: false };
+        self.learning().returning.entry(session).or_default().push_back(request);
         if let Some(old) = self.clients.remove(session) {
             self.close(old);
         }
@@ -84,7 +100,7 @@ impl Core {
                 "The leader has answered for session {session}, for which it was not asked"
             );
         };
-        let Some((connection, timeout_ms)) = waiting.pop_front() else { return };
+        let Some(Revalidation { connection, timeout_ms, .. }) = waiting.pop_front() else { return };
         let has_newer_connection = !waiting.is_empty();
         if !has_newer_connection {
             learning.returning.remove(&session);

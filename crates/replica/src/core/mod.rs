@@ -404,7 +404,7 @@ impl Core {
             Input::Touch { session, timeout_ms } => self.touch(now, session, timeout_ms),
             Input::Detach { connection, session } => {
                 self.clients.detach(session, connection);
-                self.drop_held(connection);
+                self.drop_held(session, connection);
                 self.cxids.resumed.remove(&connection);
                 // The session's owner stays, so that an older write which is stuck at another
                 // server is still refused when it arrives.
