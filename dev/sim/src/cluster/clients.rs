@@ -19,7 +19,7 @@ pub(super) struct Socket {
     /// Whether the server reads it.
     is_read: bool,
     /// When the client has closed it and the server can notice.
-    over_from_ms: Option<u64>,
+    pub over_from_ms: Option<u64>,
     /// When it was used last, and how long it may be idle.
     moved_ms: u64,
     patience_ms: u64,
@@ -362,6 +362,7 @@ impl Cluster {
                 return;
             };
             socket.moved_ms = self.now.mono_ms;
+            socket.excuse.note_request(frame.len());
             if socket.over_from_ms.is_some() {
                 let client = socket.client;
                 self.note_stale_socket(client);

@@ -13,6 +13,8 @@ const AFTER_RESET_MS: u64 = 1000;
 const EARLY_MS: u64 = 20;
 /// A role that ends with a lease of this age has ended in silence, and not by a reset.
 const SILENT_MS: u64 = 2000;
+/// A larger request is not repeated after a broken link.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// A server's contact with its ensemble. Times are on its own clock.
 #[derive(Default)]
@@ -31,6 +33,14 @@ pub(super) struct Excuse {
     pub reason: Option<&'static str>,
     /// The number of leaders that have failed since its client last had no open request.
     failed_leaders: usize,
+    /// Whether its client has sent a large request in that time.
+    has_large_request: bool,
+}
+
+impl Excuse {
+    pub fn note_request(&mut self, bytes: usize) {
+        self.has_large_request |= bytes > LARGE_BYTES;
+    }
 }
 
 impl Cluster {
@@ -78,7 +88,8 @@ impl Cluster {
             if !member.keeps_clients && member.is_waiting(socket.front, socket.slot) {
                 continue;
             }
-            let Excuse { reason, failed_leaders } = &mut socket.excuse;
+            let Excuse { reason, failed_leaders, has_large_request } = &mut socket.excuse;
+            *has_large_request &= client.is_waiting();
             *failed_leaders =
                 if client.is_waiting() { *failed_leaders + usize::from(has_failed) } else { 0 };
             let logged_ms = member.tree().session_timeout_ms(client.session);
@@ -88,11 +99,20 @@ impl Cluster {
             let of_connection = [
                 (age_ms >= timeout_ms / 2, "no leader for half of the session timeout"),
                 (*failed_leaders >= 2, "two leaders have failed with its request"),
+                (has_failed && *has_large_request, "a link has failed with its large request"),
                 (has_ended && may_upgrade, "the upgrade of its session is undecided"),
                 (member.is_closing(client.session), "its session is being closed"),
             ];
             let found = of_server.iter().chain(&of_connection).find(|(applies, _)| *applies);
             *reason = reason.or(found.map(|(_, reason)| *reason));
+        }
+        if is_rejoining {
+            // The server may forward writes from connections whose end it has not noticed.
+            let stale =
+                self.sockets.iter().filter(|it| it.host == host && it.over_from_ms.is_some());
+            for client in stale.map(|socket| socket.client).collect::<Vec<_>>() {
+                self.note_stale_socket(client);
+            }
         }
     }
 
