@@ -236,7 +236,6 @@ impl Mutant {
         (Self::ExpiresWithoutQuorum, "no-expiry-without-quorum"),
         (Self::TimeoutNeverGrows, "pauses-are-learned"),
         (Self::UnreachableReelected, "unreachable-is-avoided"),
-        (Self::ProposedDuringTransfer, "handed-over-complete, kept clients"),
         (Self::SuccessorUnreachable, "successor-is-fit, its port"),
         (Self::SuccessorStopping, "successor-is-fit, its process"),
         (Self::TransferBlamesRequests, "handed-on-once, over a transfer"),
@@ -258,6 +257,7 @@ impl Mutant {
         (Self::StrayedClientWrites, "newest-home"),
         (Self::XidsShared, "own-answer"),
         (Self::MoveForgotten, "newest-home, a client that only reads"),
+        (Self::ProposedDuringTransfer, "handed-over-complete, kept clients"),
     ];
 
     /// Those that need a standstill of all members at once, or a fault in the moment after an

@@ -155,6 +155,30 @@ fn a_connection_that_its_session_has_left_is_stale_after_a_transfer() {
     }
 }
 
+/// The front confirms that the connection is open only after the next transfer has begun.
+#[test]
+fn a_kept_write_is_not_proposed_during_a_transfer() {
+    let mut world = Ensemble::new([0; 3]);
+    world.keep_clients();
+    let clients = [0, 1, 2].map(|at| world.client(at, 30_000));
+    world.hand_over(world.leader());
+    world.pass(500);
+    let (leader, followers) = (world.leader(), world.followers());
+    world.delay_front(leader, true);
+    world.send(clients[leader], &create(1, "/a", 0));
+    // An uncommitted write keeps the transfer open.
+    followers.into_iter().for_each(|at| world.members[at].is_log_stuck = true);
+    world.send(clients[followers[0]], &create(1, "/b", 0));
+    world.hand_over(leader);
+    let logged = world.members[leader].logged.len();
+    world.delay_front(leader, false);
+    assert_eq!(world.members[leader].logged.len(), logged);
+    followers.into_iter().for_each(|at| world.release_log(at));
+    world.pass(1000);
+    assert_ne!(world.leader(), leader);
+    assert_eq!(answers(&mut world, clients[leader]), [(1, 0)]);
+}
+
 #[test]
 fn a_large_request_outlives_a_paused_leader() {
     let mut world = Ensemble::new([0; 3]);
@@ -175,13 +199,14 @@ fn a_large_request_outlives_a_paused_leader() {
 #[test]
 #[cfg(debug_assertions)]
 fn each_mutant_of_elections_is_found() {
-    let tests: [(Mutant, fn()); 4] = [
+    let tests: [(Mutant, fn()); 5] = [
         (Mutant::SettledEarly, what_the_same_leader_has_proposed_is_answered_and_not_repeated),
         (Mutant::StrayedClientWrites, a_client_that_has_written_elsewhere_writes_nothing_older),
         (Mutant::XidsShared, a_connection_that_its_session_has_left_gets_no_answer),
         (Mutant::MoveForgotten, a_connection_that_its_session_has_left_is_stale_after_a_transfer),
+        (Mutant::ProposedDuringTransfer, a_kept_write_is_not_proposed_during_a_transfer),
     ];
-    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2, 3].map(|at| Mutant::OF_ELECTIONS[at].0));
+    assert_eq!(tests.map(|(bug, _)| bug), [0, 1, 2, 3, 4].map(|at| Mutant::OF_ELECTIONS[at].0));
     for (bug, test) in tests {
         mutant::select(Some(bug));
         let outcome = std::panic::catch_unwind(test);
