@@ -268,7 +268,7 @@ ZOOAPI sasl_callback_t *zoo_sasl_make_password_callbacks(const char *user, const
 
 /* Replaces the list of servers; moves to another one when that evens out the load. No chroot here. */
 ZOOAPI int zoo_set_servers(zhandle_t *zh, const char *hosts);
-/* How often names are resolved anew: at most once in delay_ms, 0 always, -1 only while disconnected.
+/* How often names are resolved again: at most once in delay_ms, 0 always, -1 only while disconnected.
  * The single-threaded library always behaves as with -1. */
 ZOOAPI int zoo_set_servers_resolution_delay(zhandle_t *zh, int delay_ms);
 /* The next attempt to connect goes to the next server. */
