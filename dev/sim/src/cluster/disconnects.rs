@@ -13,6 +13,8 @@ const AFTER_RESET_MS: u64 = 1000;
 const EARLY_MS: u64 = 20;
 /// A role that ends with a lease of this age has ended in silence, and not by a reset.
 const SILENT_MS: u64 = 2000;
+/// A front that learns late of a lapsed lease also closes the connections accepted since.
+const LAPSE_MS: u64 = 1000;
 /// A larger request is not repeated after a broken link.
 const LARGE_BYTES: usize = 64 << 10;
 
@@ -22,6 +24,8 @@ pub(super) struct Contact {
     was_serving: bool,
     /// The base of its lease at the last look, or the last one that was not revoked.
     base_ms: u64,
+    /// The greatest recent age of its lease, and the time of it.
+    lapse: (u64, u64),
     /// When it may release all clients, unless it finds a leader before.
     release_ms: Option<u64>,
 }
@@ -52,6 +56,9 @@ impl Cluster {
         };
         let (peer, options) = (member.peer(), &self.options);
         let age_ms = now_ms.saturating_sub(contact.base_ms) + EARLY_MS;
+        if age_ms >= contact.lapse.0 || now_ms > contact.lapse.1 + LAPSE_MS {
+            contact.lapse = (age_ms, now_ms);
+        }
         contact.base_ms =
             Some(peer.lease_base_ms()).filter(|ms| *ms > 0).unwrap_or(contact.base_ms);
         let was_serving = std::mem::replace(&mut contact.was_serving, member.is_serving);
@@ -98,6 +105,7 @@ impl Cluster {
                 options.local_sessions == LocalSessions::Upgraded && logged_ms.is_none();
             let of_connection = [
                 (age_ms >= timeout_ms / 2, "no leader for half of the session timeout"),
+                (contact.lapse.0 >= timeout_ms * 2 / 3, "its lease has just lapsed"),
                 (*failed_leaders >= 2, "two leaders have failed with its request"),
                 (has_failed && *has_large_request, "a link has failed with its large request"),
                 (has_ended && may_upgrade, "the upgrade of its session is undecided"),

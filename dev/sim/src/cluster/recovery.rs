@@ -23,6 +23,7 @@ impl Cluster {
         if !is_measurable
             || chance.below(STEPS_BETWEEN) >= steps as u64
             || !self.has_connected_quorum()
+            || (self.broken_paths() > 0 && self.has_essential_voter())
         {
             return;
         }
@@ -33,7 +34,9 @@ impl Cluster {
         };
         let MemberOptions { init_limit, sync_limit, tick_ms, .. } = self.options;
         let limit = if self.links.values().any(is_joining) { init_limit } else { sync_limit };
-        let bound_ms = u64::from(limit + 2) * tick_ms + ELECTIONS_MS;
+        // Each broken path can make another winner unreachable.
+        let elections_ms = ELECTIONS_MS * (1 + self.broken_paths());
+        let bound_ms = u64::from(limit + 2) * tick_ms + elections_ms;
         trace!("recovery within {bound_ms} ms from {}", self.now.mono_ms);
         let outcome = self.await_commits(bound_ms, INTERVAL_MS, "a fault");
         self.report.recoveries += usize::from(outcome.is_ok());
@@ -96,6 +99,22 @@ impl Cluster {
                 let host = sid.0 as usize - 1;
                 host == leader || (serves(host) && is_linked(host))
             })
+    }
+
+    /// Counts the pairs of servers that do not reach each other, but both reach a third one.
+    fn broken_paths(&self) -> u64 {
+        let hosts = || 0..self.hosts.len();
+        let is_broken = |&(a, b): &(usize, usize)| {
+            !self.are_connected(a, b)
+                && hosts().any(|c| self.are_connected(a, c) && self.are_connected(b, c))
+        };
+        hosts().flat_map(|a| (0..a).map(move |b| (a, b))).filter(is_broken).count() as u64
+    }
+
+    /// Returns whether groups or weights put one voter into every quorum. As in ZooKeeper, the
+    /// others keep electing the best candidate even if that voter cannot reach it.
+    fn has_essential_voter(&self) -> bool {
+        (1..=self.hosts.len()).any(|id| !decide(self.oracle.config(), |sid| sid.0 as usize != id))
     }
 
     fn are_connected(&self, a: usize, b: usize) -> bool {
