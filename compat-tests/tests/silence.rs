@@ -102,7 +102,7 @@ fn one_follower_that_is_cut_off_elects_nobody() {
     let mark = ensemble.log_positions();
     for cut in [[(2, 0)].into(), [(2, 0), (0, 2)].into()] {
         network.cut_only(&cut);
-        ensemble.wait_for_log(0, &mark, "asking the other voters");
+        ensemble.wait_for_log(0, &mark, "asking the voters");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
             assert_eq!(

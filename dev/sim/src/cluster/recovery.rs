@@ -20,10 +20,13 @@ impl Cluster {
         // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
         // cause one election after the other under load.
         let is_measurable = self.oracle_favours.is_none() && self.options.last_counter == u32::MAX;
+        // A server that does not hear the unreachable winner resign may still wait for it while the
+        // others look for a leader. ZooKeeper does not recover from these two faults either.
+        let has_blocked_port = self.hosts.iter().any(|host| host.is_port_blocked);
         if !is_measurable
             || chance.below(STEPS_BETWEEN) >= steps as u64
             || !self.has_connected_quorum()
-            || (self.broken_paths() > 0 && self.has_essential_voter())
+            || (self.broken_paths() > 0 && (has_blocked_port || self.has_essential_voter()))
         {
             return;
         }
