@@ -20,13 +20,14 @@ impl Cluster {
         // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
         // cause one election after the other under load.
         let is_measurable = self.oracle_favours.is_none() && self.options.last_counter == u32::MAX;
-        // A server that does not hear the unreachable winner resign may still wait for it while the
-        // others look for a leader. ZooKeeper does not recover from these two faults either.
-        let has_blocked_port = self.hosts.iter().any(|host| host.is_port_blocked);
+        // As in ZooKeeper, the same unreachable server can win every election of a partial
+        // partition, if its port is blocked as well or if groups make a minority indispensable.
+        let may_repeat = self.hosts.iter().any(|host| host.is_port_blocked)
+            || !self.oracle.config().groups.is_empty();
         if !is_measurable
             || chance.below(STEPS_BETWEEN) >= steps as u64
             || !self.has_connected_quorum()
-            || (self.broken_paths() > 0 && (has_blocked_port || self.has_essential_voter()))
+            || (self.broken_paths() > 0 && may_repeat)
         {
             return;
         }
@@ -112,12 +113,6 @@ impl Cluster {
                 && hosts().any(|c| self.are_connected(a, c) && self.are_connected(b, c))
         };
         hosts().flat_map(|a| (0..a).map(move |b| (a, b))).filter(is_broken).count() as u64
-    }
-
-    /// Returns whether groups or weights put one voter into every quorum. As in ZooKeeper, the
-    /// others keep electing the best candidate even if that voter cannot reach it.
-    fn has_essential_voter(&self) -> bool {
-        (1..=self.hosts.len()).any(|id| !decide(self.oracle.config(), |sid| sid.0 as usize != id))
     }
 
     fn are_connected(&self, a: usize, b: usize) -> bool {
