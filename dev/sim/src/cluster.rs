@@ -39,11 +39,12 @@ use crate::faults::{ClusterFaults, FaultKind, Moment};
 use crate::hearing::Hearing;
 use crate::layout;
 use crate::lifetimes::{Lifetimes, Signs};
-use crate::machine::{self, Death, FRONTS, Seen};
+use crate::machine::{self, Death};
 use crate::member::{Event, Member, MemberOptions};
 use crate::mutants;
 use crate::quorums::{any_can_be_spared, decide, in_groups, lines};
 use crate::random::Random;
+use crate::reactors::Seen;
 use crate::told::{Pace, Told};
 use crate::trace::trace;
 use bytes::Bytes;
@@ -87,6 +88,8 @@ pub struct Scenario {
     pub kills_snapshot_senders: bool,
     /// Whether members are reloaded.
     pub reloads: bool,
+    /// Whether members run under memory pressure and rate limits, with varying numbers of reactors.
+    pub strain: bool,
 }
 
 impl Scenario {
@@ -102,6 +105,7 @@ impl Scenario {
             is_first: false,
             kills_snapshot_senders,
             reloads: reloads::has_reloads(seed),
+            strain: crate::strain::applies_to(seed),
         }
     }
 }
@@ -514,7 +518,8 @@ impl Cluster {
                 Ok(())
             }
             78..86 => {
-                member.drain(now, self.random.below(FRONTS as u64) as usize);
+                let front = self.random.below(member.reactors().count() as u64);
+                member.drain(now, front as usize);
                 Ok(())
             }
             86..97 => {

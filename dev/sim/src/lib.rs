@@ -34,8 +34,10 @@ mod oracle;
 mod process;
 mod quorums;
 mod random;
+mod reactors;
 mod shrink;
 mod standalone;
+mod strain;
 mod told;
 mod trace;
 

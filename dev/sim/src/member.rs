@@ -3,11 +3,13 @@
 
 use crate::config_files::ConfigFiles;
 use crate::machine::{
-    self, Death, Entry, FRONTS, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start,
-    core_options, schemes, tree_options,
+    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshotting, Start, core_options, schemes,
+    tree_options,
 };
 use crate::mutants;
 use crate::random::Random;
+use crate::reactors::{Reactors, Seen};
+use crate::strain::Strain;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
@@ -61,6 +63,8 @@ pub struct MemberOptions {
     pub clickhouse_enabled: bool,
     /// How much the core does at a time.
     pub slices: Slices,
+    /// The seed of its [`Strain`], if it has one.
+    pub strain: Option<u64>,
 }
 
 impl MemberOptions {
@@ -253,7 +257,13 @@ impl Member {
             ..core_options(options.tick_ms, sid.0 as u8)
         };
         core_options.prepare.reconfig_enabled = options.reconfig_enabled;
-        let mut reactors = Reactors::new(&schemes, &core_options, true, options.outstanding_limit);
+        let mut reactors = Reactors::new(
+            &schemes,
+            &core_options,
+            true,
+            options.outstanding_limit,
+            options.strain.map(Strain::new),
+        );
         reactors.obey(peer.vitals());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         reactors.speak(&mut core, options.clickhouse_enabled);
@@ -440,8 +450,8 @@ impl Member {
 
     /// Lets the fronts read the lease if that is due, as reactors do before they send.
     pub fn watch_lease(&mut self, now: Now) {
-        for front in 0..FRONTS {
-            if self.reactors.is_lease_due(now, front) {
+        for front in 0..self.reactors.count() {
+            if self.reactors.is_due(now, front) {
                 self.drain(now, front);
             }
         }
@@ -809,7 +819,7 @@ impl Effects for Member {
             };
             self.events.push(Event::Serving(Box::new(serving)));
         }
-        (0..FRONTS).for_each(|front| self.reactors.put(front, Item::Serve(service)));
+        (0..self.reactors.count()).for_each(|front| self.reactors.put(front, Item::Serve(service)));
     }
 
     fn catch_up(&mut self) {

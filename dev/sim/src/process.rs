@@ -6,10 +6,10 @@
 //! thread does between two waits for the disk is one step.
 
 use crate::machine::{
-    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Reactors, Seen, Snapshotting, Start,
-    core_options, schemes,
+    self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshotting, Start, core_options, schemes,
 };
 use crate::random::Random;
+use crate::reactors::{Reactors, Seen};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::Zxid;
@@ -74,7 +74,7 @@ impl Process {
         let _ = log.hold_reserve();
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
-        let reactors = Reactors::new(&schemes, &core_options, false, 1000);
+        let reactors = Reactors::new(&schemes, &core_options, false, 1000, None);
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         core.set_slices(slices);
         let process = Self {

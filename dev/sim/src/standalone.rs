@@ -5,11 +5,12 @@ use crate::ambiguity::is_undecidable;
 use crate::asked::Asked;
 use crate::client::{Client, Learned, Line};
 use crate::hearing::Hearing;
-use crate::machine::{Death, FRONTS, Seen, draw_slices};
+use crate::machine::{Death, draw_slices};
 use crate::model::KeeperCounts;
 use crate::oracle::Oracle;
 use crate::process::Process;
 use crate::random::Random;
+use crate::reactors::{DEFAULT_FRONTS, Seen};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::request::Now;
@@ -293,7 +294,7 @@ impl Standalone {
             }
             50..65 => process.log(now),
             65..78 => {
-                process.drain(now, self.random.below(FRONTS as u64) as usize);
+                process.drain(now, self.random.below(DEFAULT_FRONTS as u64) as usize);
                 Ok(())
             }
             78..84 => {
@@ -348,7 +349,7 @@ impl Standalone {
         let (client, now) = (&mut self.clients[index], self.now);
         match client.line {
             Line::Down if client.wanted.is_some() => {
-                let front = self.random.below(FRONTS as u64) as usize;
+                let front = self.random.below(DEFAULT_FRONTS as u64) as usize;
                 let slot = self.process.as_mut().expect("started").accept(now, front);
                 client.connect(now.mono_ms, front, slot);
             }
@@ -413,7 +414,7 @@ impl Standalone {
         for event in process.events.drain(..) {
             self.oracle.event(event);
         }
-        for front in 0..FRONTS {
+        for front in 0..DEFAULT_FRONTS {
             for seen in self.process.as_mut().expect("started").take_seen(front) {
                 match seen {
                     Seen::Bytes(slot, bytes) => {

@@ -247,7 +247,7 @@ impl Cluster {
                 if self.options.local_sessions != LocalSessions::Off {
                     self.was_global[index] = self.oracle.is_global(client.session);
                 }
-                let front = self.random.below(FRONTS as u64) as usize;
+                let front = self.random.below(member.reactors().count() as u64) as usize;
                 let slot = member.accept(now, front);
                 let patience_ms = client.timeout_ms() + self.options.tick_ms;
                 let (unread, is_read, over_from_ms, moved_ms) =
@@ -319,7 +319,10 @@ impl Cluster {
             socket.unread.push_back((client.session, frame));
         }
         let is_running = self.hosts[place.0].paused_until_ms <= self.now.mono_ms;
-        if socket.unread.len() > unread && !socket.is_read && is_running {
+        let member = self.hosts[place.0].member.as_mut();
+        let is_unread =
+            !socket.is_read || member.is_some_and(|it| it.reactors().is_paused(front, slot));
+        if socket.unread.len() > unread && is_unread && is_running {
             // Like a reactor, the server notices that bytes have come in.
             socket.moved_ms = self.now.mono_ms;
             let (session, timeout_ms, is_up) =
@@ -354,6 +357,12 @@ impl Cluster {
             else {
                 return;
             };
+            let member = self.hosts[host].member.as_mut();
+            if !socket.unread.is_empty()
+                && member.is_some_and(|it| it.reactors().is_paused(front, slot))
+            {
+                return;
+            }
             let next = if socket.is_read { socket.unread.pop_front() } else { return };
             let Some((session, frame)) = next else {
                 if socket.over_from_ms.is_some_and(|from_ms| from_ms <= self.now.mono_ms) {
@@ -465,7 +474,8 @@ impl Cluster {
 
     /// Gives the clients what the reactors have for them.
     pub(super) fn show_clients(&mut self, host: usize) {
-        for front in 0..FRONTS {
+        let fronts = self.hosts[host].member.as_mut().map_or(0, |it| it.reactors().count());
+        for front in 0..fronts {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             for seen in member.take_seen(front) {
                 match seen {

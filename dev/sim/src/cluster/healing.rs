@@ -65,6 +65,9 @@ impl Cluster {
     fn repair(&mut self) {
         self.faults = ClusterFaults::default();
         self.is_healing = true;
+        for member in self.hosts.iter_mut().filter_map(|host| host.member.as_mut()) {
+            member.reactors().relax();
+        }
         (self.change, self.isolation, self.is_given) = (None, false, true);
         self.physics = Physics::default();
         self.cuts.clear();

@@ -109,10 +109,12 @@ impl Cluster {
                 if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
             let clickhouse_enabled = self.hosts[host].javas_life.is_none()
                 && crate::client::keeper::is_in_life(seed, draw);
+            let strain = (self.scenario.strain && !self.is_healing)
+                .then_some(self.scenario.seed ^ now.mono_ms << 8 ^ host as u64);
             let started = Member::start(
                 &disk,
                 sid_of(host),
-                &MemberOptions { silence_ms, clickhouse_enabled, ..self.options.clone() },
+                &MemberOptions { silence_ms, clickhouse_enabled, strain, ..self.options.clone() },
                 now,
                 draw,
                 was_more,

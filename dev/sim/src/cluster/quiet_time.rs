@@ -331,7 +331,7 @@ impl Cluster {
             let now = self.local_now(host);
             let Some(member) = self.hosts[host].member.as_mut() else { return Err(Disturbed) };
             let outcome = member.log(now);
-            (0..FRONTS).for_each(|front| member.drain(now, front));
+            (0..member.reactors().count()).for_each(|front| member.drain(now, front));
             self.process_outputs(host);
             let is_disturbed = outcome.is_err() || self.hosts[host].disk.stopped_before().is_some();
             if is_disturbed {

@@ -132,7 +132,7 @@ impl Cluster {
     fn try_exec(&mut self, host: usize, is_hasty: bool) -> bool {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return false };
-        (0..FRONTS).for_each(|front| member.drain(now, front));
+        (0..member.reactors().count()).for_each(|front| member.drain(now, front));
         // Bytes for clients may be left. Everything else has to reach the world first.
         let is_idle = member.events.is_empty()
             && member.peer_steps.is_empty()

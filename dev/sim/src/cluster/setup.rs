@@ -24,6 +24,7 @@ fn draw_options(
         silence_ms: 700,
         clickhouse_enabled: false,
         slices: Slices::USUAL,
+        strain: None,
     };
     if random.one_in(6) {
         options.local_sessions =
