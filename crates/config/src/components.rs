@@ -8,8 +8,8 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
+use oxkeeper_replica::flow::Budget;
 use oxkeeper_replica::front::FrontOptions;
-use oxkeeper_replica::limits::unsent::Unsent;
 use oxkeeper_replica::limits::{Limits, Throttle, ThrottleOptions, Weights};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::Now;
@@ -175,8 +175,8 @@ impl ServerConfig {
             .threshold_bytes
             .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
         let mut limits = Limits::new(throttle, large);
-        let by_container = || Unsent::default_bytes(resources::memory().map(|memory| memory.most));
-        limits.unsent = Unsent::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
+        let by_container = || Budget::default_bytes(resources::memory().map(|memory| memory.most));
+        limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
         limits.rates.replace(&self.clients.rate_limits);
         limits
     }

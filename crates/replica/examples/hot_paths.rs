@@ -126,7 +126,7 @@ impl World {
     /// Submits the writes, reports them as durable and delivers the replies.
     fn finish_turn(&mut self) {
         let (mut commits, mut through) = (std::mem::take(&mut self.commits), Zxid::ZERO);
-        for input in self.front.submissions.drain(..) {
+        for input in self.front.submissions().drain(..) {
             self.core.handle(NOW, &self.tree, input);
         }
         let mut poll = |core: &mut Core| {
@@ -169,7 +169,7 @@ impl World {
             self.sockets.sent += out.len();
             out.clear();
         }
-        self.front.stats.answered.clear();
+        self.front.stats().answered.clear();
     }
 }
 

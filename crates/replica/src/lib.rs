@@ -17,6 +17,7 @@ mod blocks;
 pub mod commits;
 pub mod core;
 pub mod effects;
+pub mod flow;
 pub mod frame;
 pub mod front;
 pub mod inbox;

@@ -1,16 +1,15 @@
 //! Limits that protect the server's memory from many clients: a throttle for connect requests, and
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
-//! its connections. [`unsent`] has the budget for replies, and [`rates`] the rate limits.
+//! its connections. [`Budget`] is the budget for replies, and [`rates`] the rate limits.
 
 pub mod rates;
-pub mod unsent;
 
+use crate::flow::Budget;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::OpCode;
 use rates::Rates;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use unsent::Unsent;
 
 /// Length from which a request counts as heavy. Smaller ones are limited by their number only.
 pub const HEAVY_FROM_BYTES: usize = 4096;
@@ -152,7 +151,7 @@ pub struct Limits {
     large: AtomicUsize,
     heavy: AtomicUsize,
     /// The budget for what waits to be sent.
-    pub unsent: Unsent,
+    pub unsent: Budget,
     /// The rate limits.
     pub rates: Rates,
 }
@@ -174,7 +173,7 @@ impl Limits {
             large_limit,
             large: AtomicUsize::new(0),
             heavy: AtomicUsize::new(0),
-            unsent: Unsent::default(),
+            unsent: Budget::default(),
             rates: Rates::default(),
         }
     }

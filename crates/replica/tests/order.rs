@@ -136,7 +136,7 @@ impl World {
     }
 
     fn submit(&mut self) {
-        let submissions: Vec<Input> = self.front.submissions.drain(..).collect();
+        let submissions: Vec<Input> = self.front.submissions().drain(..).collect();
         for input in submissions {
             self.handle(input);
         }
@@ -842,18 +842,18 @@ fn metrics_count_operations() {
     world.frame(writer, &get(2, "/a", true));
     world
         .front
-        .stats
+        .stats()
         .reads
         .bytes
         .drain(|name, bytes, count| assert_eq!((name, bytes, count), ("a", 2 + 1 + 68, 2)));
-    world.front.stats.sizes = None;
+    world.front.stats().sizes = None;
     let (received, responses) =
-        (world.front.stats.received_bytes, world.front.stats.response_bytes);
+        (world.front.stats().received_bytes, world.front.stats().response_bytes);
     let frame = set(3, "/a", b"abc", -1);
     world.frame(writer, &frame);
     world.frame(writer, &set(4, "/a", b"", 77));
     world.sync();
-    let stats = &world.front.stats;
+    let stats = world.front.stats();
     // The request of the refused write is three bytes shorter.
     assert_eq!(stats.received_bytes - received, 2 * (frame.len() as u64 + 4) - 3);
     // One reply with a Stat, and one without a body.

@@ -244,7 +244,7 @@ impl Server {
             let mut inputs = vec![Input::Tick];
             for (front, wires) in &mut self.fronts {
                 front.drain(self.now, &self.tree, wires);
-                inputs.append(&mut front.submissions);
+                inputs.append(front.submissions());
             }
             if !self.is_log_stuck {
                 inputs.push(Input::LogSynced { through: self.core.last_proposed() });

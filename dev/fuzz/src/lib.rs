@@ -468,7 +468,7 @@ impl Machine {
     /// Completes all pending work.
     fn finish_work(&mut self) {
         loop {
-            let inputs: Vec<Input> = self.front.submissions.drain(..).collect();
+            let inputs: Vec<Input> = self.front.submissions().drain(..).collect();
             for input in inputs {
                 self.core.handle(self.now, &self.tree, input);
             }
@@ -531,7 +531,7 @@ impl Machine {
                 }
             }
             self.sockets.closing.clear();
-            if !busy && !worked_off && synced.is_none() && self.front.submissions.is_empty() {
+            if !busy && !worked_off && synced.is_none() && self.front.submissions().is_empty() {
                 return;
             }
         }

@@ -125,7 +125,7 @@ impl Reactors {
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let Some(strain) = &mut self.strain else { return front.drain(now, tree, outputs) };
         strain.begin_turn(now.mono_ms);
-        front.pressure = strain.pressure;
+        front.set_pressure(strain.pressure);
         front.follow_rates(outputs);
         front.drain(now, tree, outputs);
         for slot in 0..front.slot_count() {
@@ -151,7 +151,7 @@ impl Reactors {
         let reactor = &mut self.all[front];
         reactor.front.closed(slot);
         reactor.outputs.buffer(slot).clear();
-        std::mem::take(&mut reactor.front.submissions)
+        std::mem::take(reactor.front.submissions())
     }
 
     /// Reads a frame. Also returns inputs for the core.
@@ -168,14 +168,14 @@ impl Reactors {
         let mut out = std::mem::take(reactor.outputs.buffer(slot));
         let flow = reactor.front.frame(now, tree, slot, bytes, &mut out);
         *reactor.outputs.buffer(slot) = out;
-        (flow, std::mem::take(&mut reactor.front.submissions))
+        (flow, std::mem::take(reactor.front.submissions()))
     }
 
     /// Notes that bytes have come in on a connection that is not read. Returns inputs for the core.
     pub fn heard(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.heard(now, slot);
-        std::mem::take(&mut reactor.front.submissions)
+        std::mem::take(reactor.front.submissions())
     }
 
     /// Returns whether the connection's requests are served.
@@ -191,7 +191,7 @@ impl Reactors {
     /// Handles the inbox of a front. Returns inputs for the core.
     pub fn drain(&mut self, now: Now, tree: &Tree, front: usize) -> Vec<Input> {
         self.begin_turn(now, tree, front);
-        std::mem::take(&mut self.all[front].front.submissions)
+        std::mem::take(self.all[front].front.submissions())
     }
 
     /// Makes the reactors obey the lease of their member.

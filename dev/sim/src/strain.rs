@@ -4,10 +4,10 @@
 //! All decisions come from a random stream of their own, so other runs are not affected.
 
 use crate::random::Random;
-use oxkeeper_replica::front::SLICE_US;
+use oxkeeper_replica::flow::Pressure;
+use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
-use oxkeeper_replica::limits::unsent::Pressure;
 use std::cell::Cell;
 use std::net::Ipv4Addr;
 use std::num::NonZeroU64;

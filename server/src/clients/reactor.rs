@@ -316,16 +316,16 @@ impl Reactor {
     /// their threads.
     #[inline(always)]
     fn submit(&mut self, now: Now, front: &mut Front) {
-        if !front.exchanges.blocking.is_empty() {
-            for step in front.exchanges.blocking.drain(..) {
+        if !front.login_steps().is_empty() {
+            for step in front.login_steps().drain(..) {
                 if let Some(logins) = &self.helpers.logins {
                     // The threads end after the reactors, so somebody receives it.
                     let _ = logins.send(Step { reactor: self.index, step });
                 }
             }
         }
-        if !front.submissions.is_empty() {
-            self.dispatcher.handle(now, front.submissions.drain(..));
+        if !front.submissions().is_empty() {
+            self.dispatcher.handle(now, front.submissions().drain(..));
             if !self.writers.is_empty() {
                 self.count_time_of_writers(front);
             }

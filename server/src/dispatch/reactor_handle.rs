@@ -60,7 +60,9 @@ impl ReactorHandle {
         let (schemes, limits) = (services.schemes.clone(), options.limits.clone());
         let mut front =
             Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());
-        front.audit = services.audit.is_some().then(Default::default);
+        if services.audit.is_some() {
+            front.enable_audit();
+        }
         front.speak(services.dialect.clone());
         front.use_clock(clock::now_us);
         if let Some(latency_ms) = services.config.operator.slow_request_ms {

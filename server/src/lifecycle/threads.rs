@@ -108,7 +108,7 @@ fn start_session_notes(
     let queue = dispatcher.services.session_notes.clone();
     let taker = Arc::new(NoteTaker(queue.clone()));
     for reactor in &dispatcher.reactors {
-        unpoisoned(reactor.front.lock()).witness = Some(taker.clone());
+        unpoisoned(reactor.front.lock()).set_witness(taker.clone());
     }
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);

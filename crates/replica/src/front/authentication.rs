@@ -16,13 +16,10 @@ use std::sync::Arc;
 
 /// The SASL exchanges of a front's connections.
 #[derive(Default)]
-pub struct Exchanges {
+pub(super) struct Exchanges {
     /// Connections that have sent a SASL request.
     by_slot: BTreeMap<u32, Exchange>,
-    /// Steps that may wait for files. The caller takes them after each frame, has them made on
-    /// another thread, and passes them to [`Front::finish_login_step`]. Their connections are
-    /// paused.
-    pub blocking: Vec<LoginStep>,
+    blocking: Vec<LoginStep>,
 }
 
 enum Exchange {
@@ -37,11 +34,6 @@ impl Exchanges {
     /// Forgets the exchange of a closed connection.
     pub(super) fn close(&mut self, slot: u32) {
         self.by_slot.remove(&slot);
-    }
-
-    /// Returns whether a step of the connection is made on another thread.
-    pub(super) fn is_away(&self, slot: u32) -> bool {
-        matches!(self.by_slot.get(&slot), Some(Exchange::Away))
     }
 
     /// Returns whether the connection has begun its login and not finished it.
@@ -101,11 +93,11 @@ impl Front {
         let scheme = packet.scheme.as_deref().unwrap_or_default();
         // Parked reads keep the identities that they came with, so the list is copied, and the copy
         // counts as theirs.
-        let is_copied = !connection.unanswered.parked.is_empty()
+        let is_copied = !self.flow.pipeline(context.slot).parked().is_empty()
             && Arc::strong_count(&connection.identities) > 1;
         if is_copied {
-            connection.unanswered.parked_bytes +=
-                connection.identities.iter().map(Identity::length).sum::<usize>();
+            let bytes = connection.identities.iter().map(Identity::length).sum();
+            self.flow.charge_parked(context.slot, bytes);
         }
         let known = connection.identities.len();
         let outcome = self.schemes.authenticate(
@@ -194,6 +186,7 @@ impl Front {
                     result: MechanismStep::Failed,
                 };
                 self.exchanges.blocking.push(step);
+                self.flow.set_authenticating(slot, true);
                 Flow::Pause
             }
             Exchange::Open(mut mechanism) => {
@@ -206,15 +199,20 @@ impl Front {
         }
     }
 
+    /// Returns the steps that may wait for files. The caller takes them, runs them on another thread,
+    /// and passes them to [`Front::finish_login_step`]. Their connections are paused meanwhile.
+    #[inline]
+    pub fn login_steps(&mut self) -> &mut Vec<LoginStep> {
+        &mut self.exchanges.blocking
+    }
+
     /// Answers the client after a step that another thread has made, and reads on.
     pub fn finish_login_step(&mut self, step: LoginStep, outlets: &mut impl Outlets) {
         let LoginStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;
         }
-        if let Some(delays) = &mut self.connections[id.slot as usize].delays {
-            delays.awaits_login = false;
-        }
+        self.flow.set_authenticating(id.slot, false);
         match self.take_login_step(outlets.out(id.slot), id.slot, xid, mechanism, result) {
             Flow::Continue => outlets.resume(id.slot),
             Flow::Pause | Flow::Drop | Flow::Close => outlets.close(id.slot),

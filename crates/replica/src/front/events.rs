@@ -122,8 +122,8 @@ impl Front {
             notified += 1;
             match &shared {
                 Some(shared) => {
-                    self.gaps.push((outlets.out(slot).len(), shared.clone()));
-                    outlets.splice(slot, &mut self.gaps);
+                    self.scratch.gaps.push((outlets.out(slot).len(), shared.clone()));
+                    outlets.splice(slot, &mut self.scratch.gaps);
                 }
                 None => outlets.out(slot).extend_from_slice(&frames),
             }

@@ -239,7 +239,7 @@ impl Front {
                     received_ms,
                     write: false,
                 };
-                self.count_answered(id.slot, now, answers, &[], Wait::Commit);
+                self.count_answered(id.slot, now, answers, &[], Some(Wait::Commit));
             }
             // Java does not count a resumed session as a request.
             None => self.count_sent(id.slot),

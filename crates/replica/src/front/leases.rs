@@ -100,7 +100,7 @@ impl Front {
     /// it may be again. If the connection is closed before, the output is dropped.
     #[inline]
     pub fn is_held(&self, slot: u32) -> bool {
-        self.lease.was_stale && self.connections[slot as usize].is_held
+        self.lease.was_stale && self.flow.send_wait(slot).is_some()
     }
 
     pub(super) fn admission(&self, now: Now, timeout_ms: i32) -> Admission {
@@ -157,7 +157,7 @@ impl Front {
             let is_leased = match connection.stage {
                 Stage::Opening => true,
                 Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
-                Stage::Closing if connection.is_held => true,
+                Stage::Closing if self.flow.send_wait(slot).is_some() => true,
                 Stage::Waiting => is_isolated,
                 Stage::Closing | Stage::Free | Stage::Connect => false,
             };
@@ -180,13 +180,13 @@ impl Front {
                 && (connection.stage != Stage::Open || age_ms >= lease::failover_ms(timeout_ms))
                 && !mutant!(KeptTooLongToFailOver);
             if (has_run_out || must_fail_over) && !mutant!(ServedWithoutLease) {
-                (connection.stage, connection.is_ended, connection.is_held) =
-                    (Stage::Closing, true, true);
+                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                self.flow.hold(slot, true);
                 outlets.close(slot);
                 closed += 1;
             } else if must_fall_silent && !mutant!(AnsweredUntilClose) {
-                connection.is_held = true;
-            } else if std::mem::take(&mut connection.is_held) {
+                self.flow.hold(slot, true);
+            } else if self.flow.hold(slot, false) {
                 outlets.out(slot);
             }
         }

@@ -14,13 +14,12 @@
 //! 6. [`Front::answer_backlog`] once they are sent, if [`Front::has_backlog`].
 //! 7. [`Front::closed`] for a connection that is gone.
 //!
-//! Each submodule implements one part of [`Front`].
+//! [`crate::flow`] decides what has to wait.
 
 mod authentication;
-mod credit;
-mod delays;
+mod backlog;
+mod connections;
 mod events;
-mod forecast;
 mod handshake;
 mod keeper;
 mod leases;
@@ -28,7 +27,6 @@ mod liveness;
 mod log_gate;
 mod long_frames;
 mod on_call;
-mod pace;
 mod reloading;
 mod replies;
 mod requests;
@@ -37,46 +35,41 @@ mod statistics;
 mod waiting;
 pub mod witness;
 
-pub use authentication::{Exchanges, LoginStep};
+pub use authentication::LoginStep;
 pub use log_gate::{LeftOut, LogGate};
 pub use long_frames::LongFrame;
 pub use on_call::{Inquiry, closer, is_closer};
-pub use pace::SLICE_US;
-pub use slow::{SlowRequest, Wait};
+pub use slow::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
+use crate::flow::pace::{self, Pace};
+use crate::flow::{FlowControl, Pressure, Wait};
 use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
-use crate::limits::unsent::Pressure;
-use crate::request::{ConnId, Identities, Now};
+use crate::request::{ConnId, Now};
 use crate::sessions::Reports;
+use authentication::Exchanges;
+use connections::{Connection, Connections, Stage};
 use core::net::SocketAddr;
-use credit::Unanswered;
-use delays::{Delays, Rules};
 use events::Runs;
 use leases::LeaseView;
-use liveness::LastTouch;
-use oxkeeper_auth::{Identity, Schemes};
+use oxkeeper_auth::Schemes;
 use oxkeeper_proto::SessionId;
 use oxkeeper_tree::{Near, Tree};
-use pace::Pace;
 use std::cell::RefCell;
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use waiting::Lobby;
 
 /// Size of the length field of a frame.
 const LENGTH_BYTES: usize = 4;
 /// Size of the header of a reply: xid, zxid and error.
 const HEADER_BYTES: usize = 16;
-/// Paths of a closed connection whose watches are removed at a time.
-const UNWATCHED_AT_ONCE: usize = 128;
 
 /// Configuration of a front.
 #[derive(Clone, Debug)]
@@ -138,129 +131,47 @@ pub enum Flow {
     Close,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// The slot is free.
-    Free,
-    /// The next frame is a connect request.
-    Connect,
-    /// The connect request waits for a leader.
-    Waiting,
-    /// The core has been asked for the session.
-    Opening,
-    /// Requests are served.
-    Open,
-    /// Nothing more is read.
-    Closing,
-}
-
-struct Connection {
-    generation: u32,
-    stage: Stage,
-    peer: SocketAddr,
-    identities: Identities,
-    session: SessionId,
-    timeout_ms: i32,
-    /// Whether the client's protocol has the flag for read-only servers.
-    knows_read_only: bool,
-    /// Whether it is in [`Front::paused`].
-    is_paused: bool,
-    /// Whether it only waits for the peer to close it, see [`Front::hide`].
-    is_hidden: bool,
-    is_by_secure_port: bool,
-    /// Whether the server has ended it. Nothing more is sent.
-    is_ended: bool,
-    /// Whether its output waits for the member's lease, see [`Front::is_held`].
-    is_held: bool,
-    /// Whether the client has closed its side. What it has sent before may be unread.
-    has_left: bool,
-    /// The flags of Keeper's dialect that it has read.
-    keeper: oxkeeper_proto::keeper::Features,
-    last_touch: LastTouch,
-    /// The connect request while it waits for a leader.
-    request: Option<Box<[u8]>>,
-    /// The throttle has admitted it already.
-    is_admitted: bool,
-    unanswered: Unanswered,
-    /// In a box, since there is none without rate limits.
-    delays: Option<Box<Delays>>,
-    /// Size of its output after the last attempt to send it.
-    unsent_bytes: usize,
-    /// Size of all events that it was sent.
-    event_bytes: u64,
-    established_ms: i64,
-    stats: ConnectionStats,
-}
-
-impl Connection {
-    /// Returns the number of requests without an answer.
-    fn queued(&self) -> usize {
-        self.unanswered.len() + self.delays.as_ref().map_or(0, |delays| delays.len())
-    }
-}
-
 /// The connections of one reactor. The module documentation explains which methods to call when.
 pub struct Front {
     index: u16,
     shared: Arc<FrontShared>,
     schemes: Arc<Schemes>,
     options: FrontOptions,
-    /// Number of unanswered writes on the whole server.
-    in_flight: Arc<AtomicUsize>,
-    connections: Vec<Connection>,
-    /// Number of connections that are not hidden.
-    shown_count: usize,
+    connections: Connections,
     service: Service,
-    free: Vec<u32>,
-    /// Slots of closed connections. They become free at the next [`Front::drain`], which discards
-    /// their last items.
-    limbo: Vec<u32>,
-    /// Slots of closed connections that still have watches. Each drain removes some.
-    unwatching: VecDeque<u32>,
-    paused: Vec<u32>,
-    /// Connections whose parked reads can be answered once the inbox is empty.
-    runnable: Vec<u32>,
-    /// Connections that wait for a leader, oldest first. Some may be gone.
-    waiting: VecDeque<ConnId>,
-    /// Whether they are let in: the history of the present leader is applied.
-    lets_in: bool,
-    /// See [`Front::quiesce`].
-    is_quiescing: bool,
-    /// When the throttle may have tokens for them, milliseconds.
-    throttled_until_ms: Option<u64>,
+    lobby: Lobby,
     lease: LeaseView,
-    /// Memory for the bodies of writes.
-    bodies: Blocks,
-    /// Inputs for the core, in order.
-    pub submissions: Vec<Input>,
-    /// Statistics of the front.
-    pub stats: FrontStats,
-    /// SASL exchanges of the connections.
-    pub exchanges: Exchanges,
-    /// The audit log, if enabled.
-    pub audit: Option<Auditor>,
-    /// Hears of the connections of sessions.
-    pub witness: Option<Arc<dyn witness::Witness>>,
-    /// An empty inbox whose memory is reused.
-    spare: Inbox,
-    runs: Runs,
+    flow: FlowControl,
     pace: Pace,
-    rules: Rules,
+    submissions: Vec<Input>,
+    runs: Runs,
+    exchanges: Exchanges,
     keeper: keeper::Keeper,
-    /// When connections that wait for a rate limit or for memory are looked at again. Some may be
-    /// gone.
-    timers: BinaryHeap<Reverse<(u64, ConnId)>>,
-    /// How much of the budget for unsent bytes is used. The reactor sets it.
-    pub pressure: Pressure,
-    /// The sum of [`Unanswered::reserved_bytes`].
-    reserved_bytes: usize,
-    /// What [`Front::frame_with_gaps`] has left out of its reply.
-    pub gaps: Vec<Gap>,
-    /// Slower requests are noted, milliseconds.
-    slow_above_ms: u64,
-    gates: Gates,
     on_call: on_call::OnCall,
-    /// The parent of the node that was read last.
+    stats: FrontStats,
+    logs: Logs,
+    gates: Gates,
+    scratch: Scratch,
+}
+
+/// The optional logs of what clients do.
+struct Logs {
+    audit: Option<Auditor>,
+    witness: Option<Arc<dyn witness::Witness>>,
+    /// Slower requests are logged.
+    slow_above_ms: u64,
+}
+
+/// Memory that is reused between requests.
+#[derive(Default)]
+struct Scratch {
+    /// For the bodies of writes.
+    bodies: Blocks,
+    /// An empty inbox.
+    spare: Inbox,
+    /// The shared parts of the current reply.
+    gaps: Vec<Gap>,
+    /// The parent of the znode that was read last.
     near: RefCell<Near>,
 }
 
@@ -300,79 +211,94 @@ impl Front {
             index,
             shared,
             schemes,
+            flow: FlowControl::new(options.limits.clone(), in_flight, options.outstanding_limit),
             options,
-            in_flight,
-            connections: Vec::new(),
-            shown_count: 0,
+            connections: Connections::default(),
             service,
-            free: Vec::new(),
-            limbo: Vec::new(),
-            unwatching: VecDeque::new(),
-            paused: Vec::new(),
-            runnable: Vec::new(),
-            waiting: VecDeque::new(),
-            lets_in: false,
-            is_quiescing: false,
-            throttled_until_ms: None,
+            lobby: Lobby::default(),
             lease: LeaseView::default(),
-            bodies: Blocks::default(),
-            submissions: Vec::new(),
-            stats: FrontStats::default(),
-            exchanges: Exchanges::default(),
-            audit: None,
-            witness: None,
-            spare: Inbox::default(),
-            runs: Runs::default(),
             pace: Pace::default(),
-            rules: Rules::default(),
+            submissions: Vec::new(),
+            runs: Runs::default(),
+            exchanges: Exchanges::default(),
             keeper: Default::default(),
-            timers: BinaryHeap::new(),
-            pressure: Pressure::Low,
-            reserved_bytes: 0,
-            gaps: Vec::new(),
-            slow_above_ms: u64::MAX,
-            gates: Gates::default(),
             on_call: Default::default(),
-            near: RefCell::default(),
+            stats: FrontStats::default(),
+            logs: Logs { audit: None, witness: None, slow_above_ms: u64::MAX },
+            gates: Gates::default(),
+            scratch: Scratch::default(),
         }
+    }
+
+    /// Returns the inputs for the core, which the caller takes in order.
+    #[inline]
+    pub fn submissions(&mut self) -> &mut Vec<Input> {
+        &mut self.submissions
+    }
+
+    /// Returns the statistics. The caller resets those that it has recorded.
+    #[inline]
+    pub fn stats(&mut self) -> &mut FrontStats {
+        &mut self.stats
+    }
+
+    /// Returns what [`Front::frame_with_gaps`] has left out of its reply.
+    #[inline]
+    pub fn gaps(&mut self) -> &mut Vec<Gap> {
+        &mut self.scratch.gaps
+    }
+
+    /// Enables the audit log.
+    pub fn enable_audit(&mut self) {
+        self.logs.audit = Some(Auditor::default());
+    }
+
+    /// Returns the audit log, if it is enabled.
+    #[inline]
+    pub fn audit(&mut self) -> Option<&mut Auditor> {
+        self.logs.audit.as_mut()
+    }
+
+    /// Returns the state of flow control.
+    #[inline]
+    pub fn flow(&self) -> &FlowControl {
+        &self.flow
+    }
+
+    /// Sets how much of the memory budget is used.
+    pub fn set_pressure(&mut self, pressure: Pressure) {
+        self.flow.set_pressure(pressure);
+    }
+
+    /// Returns whether the connection must not be read, whatever [`Outlets::resume`] has said.
+    #[inline]
+    pub fn is_paused(&self, slot: u32) -> bool {
+        self.flow.read_wait(slot).is_some()
+    }
+
+    /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
+    /// must then serve [`Front::has_backlog`].
+    pub fn use_clock(&mut self, clock: fn() -> u64) {
+        self.pace = Pace::new(clock);
+    }
+
+    /// Begins the slice of a connection.
+    #[inline]
+    pub fn begin_slice(&mut self, now_us: u64) {
+        self.pace.begin(now_us);
+    }
+
+    /// Returns whether the connection has used up its slice.
+    #[inline]
+    pub fn is_slice_over(&self) -> bool {
+        self.pace.is_over()
     }
 
     /// Adds a connection and returns its slot.
     pub fn accept(&mut self, now: Now, peer: SocketAddr) -> u32 {
-        let mut connection = Connection {
-            generation: 0,
-            stage: Stage::Connect,
-            peer,
-            identities: Arc::new(vec![Identity::ip(peer.ip())]),
-            session: SessionId::NONE,
-            timeout_ms: 0,
-            knows_read_only: false,
-            is_paused: false,
-            is_hidden: false,
-            is_by_secure_port: false,
-            is_ended: false,
-            is_held: false,
-            has_left: false,
-            keeper: Default::default(),
-            last_touch: LastTouch::default(),
-            request: None,
-            is_admitted: false,
-            unanswered: Unanswered::default(),
-            delays: None,
-            unsent_bytes: 0,
-            event_bytes: 0,
-            established_ms: now.wall_ms,
-            stats: ConnectionStats::default(),
-        };
-        self.shown_count += 1;
-        if let Some(slot) = self.free.pop() {
-            connection.generation = self.connections[slot as usize].generation.wrapping_add(1);
-            self.connections[slot as usize] = connection;
-            slot
-        } else {
-            self.connections.push(connection);
-            u32::try_from(self.connections.len() - 1).expect("fewer connections than 2^32")
-        }
+        let slot = self.connections.insert(now, peer);
+        self.flow.open(slot);
+        slot
     }
 
     /// Handles a received frame. The caller holds the tree for reading, and has called
@@ -386,7 +312,7 @@ impl Front {
         out: &mut Vec<u8>,
     ) -> Flow {
         let flow = self.frame_with_gaps(now, tree, slot, (bytes, now.mono_ms), out);
-        frame::fill_gaps(out, &mut self.gaps);
+        frame::fill_gaps(out, &mut self.scratch.gaps);
         flow
     }
 
@@ -406,7 +332,7 @@ impl Front {
         let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
-            Stage::Open if self.rules.apply => self.limited_request(&mut context, bytes),
+            Stage::Open if self.flow.is_throttling() => self.limited_request(&mut context, bytes),
             Stage::Open => self.request(&mut context, bytes),
             Stage::Waiting | Stage::Opening | Stage::Closing | Stage::Free => Flow::Pause,
         }
@@ -430,39 +356,9 @@ impl Front {
         if connection.session != SessionId::NONE {
             self.submissions.push(Input::Detach { connection: id, session: connection.session });
         }
-        self.shown_count -= usize::from(!connection.is_hidden);
-        connection.stage = Stage::Free;
-        connection.generation = connection.generation.wrapping_add(1);
-        self.reserved_bytes -= connection.unanswered.reserved_bytes;
-        if let Some(delays) = connection.delays.take() {
-            delays.end(&mut self.rules);
-        }
-        for (_, load) in std::mem::take(&mut connection.unanswered).loads {
-            self.options.limits.release(load);
-        }
-        connection.identities = Arc::default();
+        self.flow.close(slot);
         self.exchanges.close(slot);
-        connection.request = None;
-        let mut watches = self.shared.change_watches();
-        watches.mark_closed(slot, id.generation);
-        if watches.remove_some(slot, UNWATCHED_AT_ONCE) {
-            self.limbo.push(slot);
-        } else {
-            self.unwatching.push_back(slot);
-        }
-    }
-
-    /// Removes watches of closed connections for one slice. Their events are dropped meanwhile.
-    fn unwatch(&mut self) {
-        self.pace.restart();
-        while let Some(&slot) = self.unwatching.front().filter(|_| !self.pace.is_over) {
-            if self.shared.change_watches().remove_some(slot, UNWATCHED_AT_ONCE) {
-                self.unwatching.pop_front();
-                self.limbo.push(slot);
-            }
-            self.pace.spend(pace::COSTLY);
-        }
-        self.pace.restart();
+        self.connections.remove(slot, &self.shared);
     }
 
     /// Returns whether the connection has or requests a session.
@@ -471,18 +367,19 @@ impl Front {
     }
 
     /// Returns whether the connection has a session and its requests are served.
+    #[inline]
     pub fn is_open(&self, slot: u32) -> bool {
         self.connections[slot as usize].stage == Stage::Open
     }
 
     /// Returns whether the connection has a session and no request without an answer.
     pub fn is_answered(&self, slot: u32) -> bool {
-        self.is_open(slot) && self.connections[slot as usize].queued() == 0
+        self.is_open(slot) && self.flow.queued(slot) == 0
     }
 
     /// Returns whether slots of closed connections wait for the next [`Front::drain`].
     pub fn has_closed_slots(&self) -> bool {
-        !self.limbo.is_empty() || !self.unwatching.is_empty()
+        self.connections.has_closed()
     }
 
     /// Returns the session of a connection, [`SessionId::NONE`] if it has none.
@@ -502,7 +399,7 @@ impl Front {
 
     /// Returns the number of [`Front::connections`], in constant time.
     pub fn connection_count(&self) -> usize {
-        self.shown_count
+        self.connections.shown_count()
     }
 
     /// Returns the number of slots, free ones included.
@@ -521,7 +418,7 @@ impl Front {
                 session: c.session,
                 timeout_ms: c.timeout_ms,
                 established_ms: c.established_ms,
-                queued: c.queued(),
+                queued: self.flow.queued(slot),
                 reading: !self.is_paused(slot),
                 is_by_secure_port: c.is_by_secure_port,
                 unsent_bytes: c.unsent_bytes,
@@ -539,10 +436,7 @@ impl Front {
     /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a
     /// four-letter word, because the peer may close the connection late.
     pub fn hide(&mut self, slot: u32) {
-        let connection = &mut self.connections[slot as usize];
-        if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
-            self.shown_count -= 1;
-        }
+        self.connections.hide(slot);
     }
 
     /// Returns the session of each slot, for `wchc` and `wchp`.
@@ -559,8 +453,8 @@ impl Front {
     /// Passes the shared parts of the last reply on.
     #[inline]
     fn hand_gaps(&mut self, slot: u32, outlets: &mut impl Outlets) {
-        if !self.gaps.is_empty() {
-            outlets.splice(slot, &mut self.gaps);
+        if !self.scratch.gaps.is_empty() {
+            outlets.splice(slot, &mut self.scratch.gaps);
         }
     }
 

@@ -84,7 +84,7 @@ impl Front {
     /// requests it is an ordinary one, whose reply keeps its place.
     #[cold]
     pub(super) fn is_inquiry(&self, slot: u32, body: &[u8]) -> bool {
-        let is_first = self.connections[slot as usize].unanswered.len() == 0;
+        let is_first = self.flow.pipeline(slot).len() == 0;
         body.starts_with(MARK) && self.on_call.desk.is_some() && is_first
     }
 
@@ -108,9 +108,7 @@ impl Front {
             ErrorCode::THROTTLED_OP
         } else {
             // Later reads are parked as behind a write, so pings still keep the session alive.
-            // The two items of `Inquiry::answer` take both counts back.
-            connection.unanswered.writes += 1;
-            connection.unanswered.submitted_reads += 1;
+            self.flow.add_barrier(slot, 1);
             return Flow::Continue;
         };
         frame::header(context.out, xid, 0, error);

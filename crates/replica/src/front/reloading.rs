@@ -23,13 +23,12 @@ impl Front {
     /// Makes the front begin no request that it has put off: delayed ones, and connect requests
     /// that wait for a leader. The caller stops reading. With `false` they go on.
     pub fn quiesce(&mut self, is_on: bool, outlets: &mut impl Outlets) {
-        self.is_quiescing = is_on;
+        self.flow.quiesce(is_on);
         if is_on {
             return;
         }
-        // This makes a drain due, which looks at the waiting clients.
-        self.throttled_until_ms = Some(0);
-        for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delays(*slot)) {
+        self.lobby.wake();
+        for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delayed(*slot)) {
             outlets.out(slot);
         }
     }
@@ -45,7 +44,7 @@ impl Front {
         self.connections.iter().zip(0..).all(|(connection, slot)| {
             connection.stage == Stage::Free
                 || connection.is_hidden
-                || (!connection.is_in_flight() && self.can_be_carried(slot))
+                || (!self.is_in_flight(slot) && self.can_be_carried(slot))
         })
     }
 
@@ -59,7 +58,8 @@ impl Front {
     /// Checks that each client has got all its replies and events up to the state's last
     /// transaction (`stopped-quiet`).
     pub(crate) fn check_stopped(&self, now: Now, state: &State) -> Result<(), Busy> {
-        if self.connections.iter().any(Connection::is_in_flight) && !mutant!(ReloadedInFlight) {
+        if (0..self.slot_count()).any(|slot| self.is_in_flight(slot)) && !mutant!(ReloadedInFlight)
+        {
             return Err(Busy::Requests);
         }
         // A sign of life or the end of a connection may be lost, as with a crash.
@@ -80,31 +80,55 @@ impl Front {
     }
 
     fn describe(&self, slot: u32) -> reload::Connection {
-        let connection = &self.connections[slot as usize];
-        let mut stats = connection.stats.clone();
-        let unread = connection.put_off(&mut stats);
+        // No `..`, so that the compiler flags a new field. The ignored ones start afresh, or rule
+        // out a transfer.
+        let Connection {
+            stage,
+            peer,
+            ref identities,
+            session,
+            timeout_ms,
+            knows_read_only,
+            is_by_secure_port,
+            has_left,
+            keeper,
+            ref request,
+            established_ms,
+            ref stats,
+            generation: _,
+            is_hidden: _,
+            is_ended: _,
+            last_touch: _,
+            is_admitted: _,
+            bodies: _,
+            unsent_bytes: _,
+            event_bytes: _,
+        } = self.connections[slot as usize];
+        let (parked, delayed) = self.flow.export(slot);
+        let mut stats = stats.clone();
+        let unread = put_off(request.as_deref().into_iter().chain(delayed), &mut stats);
         let watches = self.shared.watches();
-        let parked = connection.unanswered.parked.iter().map(|read| ParkedRead {
+        let parked = parked.map(|read| ParkedRead {
             xid: read.xid,
             op: read.op.into(),
             body: read.body.clone(),
             received_ms: read.received_ms,
         });
         reload::Connection {
-            peer: connection.peer,
-            session: connection.session,
-            timeout_ms: if connection.stage == Stage::Open { connection.timeout_ms } else { 0 },
+            peer,
+            session,
+            timeout_ms: if stage == Stage::Open { timeout_ms } else { 0 },
             deadline_ms: u64::MAX,
             since: Zxid::ZERO,
-            established_ms: connection.established_ms,
-            is_by_secure_port: connection.is_by_secure_port,
-            knows_read_only: connection.knows_read_only,
-            has_left: connection.has_left,
+            established_ms,
+            is_by_secure_port,
+            knows_read_only,
+            has_left,
             is_login_over: self.exchanges.is_over(slot),
             is_resumed: false,
             has_strayed: false,
-            offered: connection.keeper.0.into(),
-            identities: connection.identities.to_vec(),
+            offered: keeper.0.into(),
+            identities: identities.to_vec(),
             watches: watches.all_of(slot).map(|(path, kinds)| (path.into(), kinds)).collect(),
             statistics: to_numbers(&stats),
             parked: parked.collect(),
@@ -113,29 +137,26 @@ impl Front {
             extra: Vec::new(),
         }
     }
+
+    /// Returns whether the core, or an operator's thread, owes this connection an answer.
+    fn is_in_flight(&self, slot: u32) -> bool {
+        let Connection { stage, is_ended, .. } = self.connections[slot as usize];
+        (stage == Stage::Opening || self.flow.pipeline(slot).has_writes()) && !is_ended
+    }
 }
 
-impl Connection {
-    /// Returns whether the core, or an operator's thread, owes this connection an answer.
-    fn is_in_flight(&self) -> bool {
-        let is_owed = self.stage == Stage::Opening || self.unanswered.writes > 0;
-        is_owed && self.stage != Stage::Free && !self.is_ended
+/// Returns the frames that were received and not looked at yet, in their order. They will
+/// be received again, so they are taken out of `stats`.
+fn put_off<'a>(requests: impl Iterator<Item = &'a [u8]>, stats: &mut ConnectionStats) -> Vec<u8> {
+    let mut frames = Vec::new();
+    for bytes in requests {
+        frame::frame(&mut frames, |out| out.extend_from_slice(bytes));
+        // An operator may have reset the statistics since.
+        stats.received = stats.received.saturating_sub(1);
+        stats.received_bytes =
+            stats.received_bytes.saturating_sub((LENGTH_BYTES + bytes.len()) as u64);
     }
-
-    /// Returns the frames that were received and not looked at yet, in their order. They will
-    /// be received again, so they are taken out of `stats`.
-    fn put_off(&self, stats: &mut ConnectionStats) -> Vec<u8> {
-        let mut frames = Vec::new();
-        let delayed = self.delays.iter().flat_map(|delays| &delays.frames).map(|(frame, _)| frame);
-        for bytes in self.request.iter().chain(delayed) {
-            frame::frame(&mut frames, |out| out.extend_from_slice(bytes));
-            // An operator may have reset the statistics since.
-            stats.received = stats.received.saturating_sub(1);
-            stats.received_bytes =
-                stats.received_bytes.saturating_sub((LENGTH_BYTES + bytes.len()) as u64);
-        }
-        frames
-    }
+    frames
 }
 
 /// The new process.
@@ -186,14 +207,7 @@ impl Front {
         connection.has_left = carried.has_left;
         connection.identities = identities;
         connection.stats = from_numbers(&carried.statistics);
-        connection.unanswered.parked = parked;
-        if !carried.parked.is_empty() {
-            // The first drain, which the timer asks for, answers them and resumes the connection.
-            connection.unanswered.must_drain = true;
-            self.pause(slot);
-            self.runnable.push(slot);
-            self.set_timer(slot, now.mono_ms);
-        }
+        self.flow.adopt(now.mono_ms, slot, parked);
         if carried.is_login_over {
             self.exchanges.set_over(slot);
         }

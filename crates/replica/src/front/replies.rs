@@ -11,7 +11,6 @@ use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 /// The inbox keeps at most this much memory for the frames of later replies.
 const SPARE_BYTES: usize = 1 << 20;
@@ -20,7 +19,7 @@ impl Front {
     /// Delivers the items of the inbox, and then answers the reads that waited for them. The caller
     /// holds the tree for reading.
     pub fn drain(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
-        let mut inbox = std::mem::take(&mut self.spare);
+        let mut inbox = std::mem::take(&mut self.scratch.spare);
         std::mem::swap(
             &mut inbox,
             &mut self.shared.inbox.lock().expect("no holder of an inbox panics"),
@@ -34,43 +33,46 @@ impl Front {
         self.watch_lease(now, tree, outlets);
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
         // get none: after a change of role the tree may be an older one.
-        if !self.runnable.is_empty() {
-            self.answer_runnable(now, tree, outlets);
+        if let Some(slots) = self.flow.take_runnable() {
+            self.answer_runnable(now, tree, &slots, outlets);
         }
         inbox.bytes.clear();
         inbox.bytes.shrink_to(SPARE_BYTES);
-        self.spare = inbox;
-        if !self.limbo.is_empty() {
-            self.free.append(&mut self.limbo);
+        self.scratch.spare = inbox;
+        if self.connections.has_closed() {
+            self.connections.recycle(&self.shared, &mut self.pace);
         }
-        // After that, since the next inbox may still have events for these slots.
-        if !self.unwatching.is_empty() {
-            self.unwatch();
-        }
-        if !self.timers.is_empty() {
-            self.run_timers(now, outlets);
+        while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
+            outlets.out(slot);
         }
         self.let_in(now, tree, outlets);
-        self.resume_paused(outlets);
+        self.flow.resume_paused(|slot| outlets.resume(slot));
+        self.flow.assert_invariants();
     }
 
     /// Answers the reads whose writes are done, for one slice in all.
-    fn answer_runnable(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    fn answer_runnable(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        slots: &[u32],
+        outlets: &mut impl Outlets,
+    ) {
         self.pace.restart();
-        for slot in std::mem::take(&mut self.runnable) {
-            let connection = &self.connections[slot as usize];
-            if connection.unanswered.writes > 0 || connection.is_ended {
+        for &slot in slots {
+            let pipeline = self.flow.pipeline(slot);
+            if pipeline.has_writes() || self.connections[slot as usize].is_ended {
                 continue;
             }
             // A long reply is made in the connection's own slice. This thread may even be the
             // transaction writer, which stands in for the reactor.
-            if connection.unanswered.must_drain && self.pace.has_clock() {
+            if pipeline.must_drain() && self.pace.has_clock() {
                 self.leave_backlog(slot, outlets);
             } else {
                 self.answer_parked(now, tree, slot, outlets);
             }
         }
-        if self.pace.is_over {
+        if self.pace.is_over() {
             // The caller may be about to serve a connection, which must get somewhere.
             self.pace.restart();
         }
@@ -107,8 +109,8 @@ impl Front {
                 }
             }
             Item::Session { connection: id, session, timeout_ms, created_ms, waits } => {
-                if let Some(connection) = self.connection(id).filter(|_| waits) {
-                    connection.unanswered.writes += 1;
+                if waits && self.connection(id).is_some() {
+                    self.flow.add_barrier(id.slot, 0);
                 }
                 self.finish_handshake(
                     now,
@@ -118,19 +120,17 @@ impl Front {
                 );
             }
             Item::EarlierWritesApplied { connection: id } => {
-                let Some(connection) = self.connection(id) else { return };
-                connection.unanswered.writes -= 1;
-                if connection.unanswered.has_runnable_reads() {
-                    self.runnable.push(id.slot);
+                if self.connection(id).is_some() {
+                    self.flow.lift_barrier(id.slot);
                 }
             }
             Item::Logged { connection: id, payload } => {
-                if let Some(audit) = &mut self.audit {
+                if let Some(audit) = &mut self.logs.audit {
                     audit.logged(id, payload);
                 }
             }
             Item::RealFlags => self.end_marks(outlets),
-            Item::LetIn => self.lets_in = true,
+            Item::LetIn => self.lobby.set_open(true),
             Item::AskIfOpen { connection: id } => {
                 let Some(connection) =
                     self.connection(id).filter(|connection| !connection.is_ended)
@@ -150,7 +150,7 @@ impl Front {
                 }
             }
             Item::Undecided { writes } => {
-                self.in_flight.fetch_sub(writes, Ordering::Relaxed);
+                self.flow.writes_finished(writes);
             }
             Item::Serve(service) => {
                 self.lease.begin_service(now);
@@ -163,7 +163,7 @@ impl Front {
     #[inline(never)]
     fn take_gaps(&mut self, gaps: &mut VecDeque<Gap>, reply: &Range<usize>) {
         let count = gaps.iter().take_while(|(at, _)| *at <= reply.end).count();
-        self.gaps.extend(gaps.drain(..count).map(|(at, part)| (at - reply.start, part)));
+        self.scratch.gaps.extend(gaps.drain(..count).map(|(at, part)| (at - reply.start, part)));
     }
 
     /// Sends the reply of the core to a request.
@@ -176,8 +176,8 @@ impl Front {
         outlets: &mut impl Outlets,
     ) {
         if answers.write {
-            self.in_flight.fetch_sub(1, Ordering::Relaxed);
-            if let Some(audit) = &mut self.audit {
+            self.flow.writes_finished(1);
+            if let Some(audit) = &mut self.logs.audit {
                 audit.answered(id, bytes);
             }
         }
@@ -185,58 +185,39 @@ impl Front {
         // come first.
         if self.connection(id).is_none_or(|connection| connection.is_ended) {
             self.stats.stale_replies += 1;
-            self.gaps.clear();
+            self.scratch.gaps.clear();
             return;
         }
         let out = outlets.out(id.slot);
         let (start, mut length) = (out.len(), bytes.len());
         out.extend_from_slice(bytes);
-        if !self.gaps.is_empty() {
-            length += gap_bytes(&self.gaps);
-            self.gaps.iter_mut().for_each(|(at, _)| *at += start);
-            outlets.splice(id.slot, &mut self.gaps);
+        if !self.scratch.gaps.is_empty() {
+            length += gap_bytes(&self.scratch.gaps);
+            self.scratch.gaps.iter_mut().for_each(|(at, _)| *at += start);
+            outlets.splice(id.slot, &mut self.scratch.gaps);
         }
-        let request = self.connections[id.slot as usize].unanswered.bodies.pop_front();
+        let request = self.connections[id.slot as usize].bodies.pop_front();
         let request = request.as_deref().unwrap_or_default();
-        self.count_reply(id.slot, now, answers, request, length, Wait::Commit);
+        self.count_reply(id.slot, now, answers, request, length, Some(Wait::Commit));
         let connection = &mut self.connections[id.slot as usize];
-        let unanswered = &mut connection.unanswered;
-        if answers.write {
-            if frame::is_refusal(bytes) {
-                // Java records the operation when it applies the transaction, so not for refused
-                // requests.
-                connection.stats.last_op = None;
-            }
-            unanswered.writes -= 1;
-            unanswered.last_answered += 1;
-            if unanswered
-                .loads
-                .front()
-                .is_some_and(|(number, _)| *number == unanswered.last_answered)
-            {
-                let (_, load) = unanswered.loads.pop_front().expect("`front` returned an entry");
-                unanswered.heavy_bytes -= load.heavy_bytes();
-                self.options.limits.release(load);
-            }
-        } else {
-            unanswered.submitted_reads -= 1;
+        if answers.write && frame::is_refusal(bytes) {
+            // Java records the operation when it applies the transaction, so not for refused
+            // requests.
+            connection.stats.last_op = None;
         }
         if answers.op == OpCode::CLOSE_SESSION {
             connection.session = SessionId::NONE;
             outlets.close(id.slot);
-        } else if unanswered.has_runnable_reads() {
-            self.runnable.push(id.slot);
         }
-        if !answers.write {
-            self.release_reserved(id.slot);
-        }
+        self.flow.answered(id.slot, answers.write);
     }
 
     /// Changes which clients are served. Without a leader that ends the connections which have or
     /// request a session, unless they are kept; later ones are rejected by their connect request.
     fn serve(&mut self, service: Service, outlets: &mut impl Outlets) {
         // Those who wait are let in when the new leader's history is applied.
-        (self.service, self.lets_in) = (service, false);
+        self.service = service;
+        self.lobby.set_open(false);
         let ends_waiting = match service {
             Service::None => true,
             Service::Waiting => false,

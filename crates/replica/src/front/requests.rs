@@ -4,13 +4,13 @@
 //! therefore parked; if another write follows, the core receives the parked reads with it and
 //! answers them in between.
 
-use super::pace::{COSTLY, EFFORT_BYTES};
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage, Wait};
 use crate::core::Input;
+use crate::flow::pace::{COSTLY, EFFORT_BYTES};
+use crate::flow::{Pressure, forecast};
 use crate::frame;
 use crate::inbox::{Answered, Service};
 use crate::java_address::JavaAddress;
-use crate::limits::unsent::Pressure;
 use crate::read::{Reading, WatchesAccess, cut_watches, gap_bytes};
 use crate::request::{Identities, Now, Parked, Write};
 use bytes::Bytes;
@@ -20,7 +20,6 @@ use oxkeeper_proto::{
     ControlKind, ErrorCode, InternalKind, OpCode, OpKind, ReadKind, Reader, Record,
 };
 use oxkeeper_tree::Tree;
-use std::sync::atomic::Ordering;
 
 /// Size of the header of a request: xid and operation.
 const REQUEST_HEADER_BYTES: usize = 8;
@@ -122,40 +121,36 @@ impl Front {
     /// reply, or to be answered in parts.
     #[inline(always)]
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
-        let ReadRequest { op, body, .. } = request;
-        let unanswered = &self.connections[context.slot as usize].unanswered;
-        if unanswered.writes > 0 || !unanswered.parked.is_empty() {
-            return self.park(context, request, false);
-        }
-        if (self.pressure >= Pressure::Over || body.len() > WATCHES_PART_BYTES)
-            && (self.has_parts(op, body) || self.needs_room(context.tree, context.slot, op, body))
-        {
-            return self.park(context, request, true);
+        let (slot, ReadRequest { op, body, .. }) = (context.slot, request);
+        let may_be_costly =
+            self.flow.pressure() >= Pressure::Over || body.len() > WATCHES_PART_BYTES;
+        let is_costly = || {
+            self.has_parts(op, body)
+                || self.flow.lacks_memory(context.tree, self.session(slot), op, body)
+        };
+        if self.flow.pipeline(slot).len() > 0 || (may_be_costly && is_costly()) {
+            return self.park(context, request);
         }
         self.answer(context, request, None);
         Flow::Continue
     }
 
     #[inline(never)]
-    fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>, must_drain: bool) -> Flow {
+    fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
         let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
-        self.reserve(context.tree, slot, op, body);
+        let connection = &self.connections[slot as usize];
+        let reply_bytes = forecast::reply_bytes(context.tree, connection.session, op.into(), body);
         self.pace.spend(body.len() / EFFORT_BYTES);
-        let connection = &mut self.connections[slot as usize];
         let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
-        let unanswered = &mut connection.unanswered;
-        let is_behind_write = unanswered.writes > 0 && context.wait != Wait::RateLimit;
-        unanswered.wait = if is_behind_write { Wait::Commit } else { context.wait };
-        unanswered.must_drain |= must_drain;
-        unanswered.parked_bytes += body.len();
-        unanswered.parked.push_back(Parked {
-            xid,
-            op,
-            body: body.to_vec(),
-            identities,
-            received_ms,
-        });
+        let read = Parked { xid, op, body: body.to_vec(), identities, received_ms };
+        self.flow.park(slot, read, reply_bytes, context.wait);
         self.check_credit(slot)
+    }
+
+    /// Decides whether to continue reading a connection with unanswered requests.
+    #[inline]
+    pub(super) fn check_credit(&mut self, slot: u32) -> Flow {
+        if self.flow.pause_if_full(slot) { Flow::Pause } else { Flow::Continue }
     }
 
     /// Returns whether a read is answered in parts.
@@ -182,8 +177,8 @@ impl Front {
             identities: identities.unwrap_or(&connection.identities),
             schemes: &self.schemes,
             meter: &mut self.stats.reads,
-            near: &self.near,
-            gaps: &mut self.gaps,
+            near: &self.scratch.near,
+            gaps: &mut self.scratch.gaps,
             excess: None,
         }
     }
@@ -196,14 +191,15 @@ impl Front {
         ReadRequest { xid, op, body }: ReadRequest<'_>,
         identities: Option<&Identities>,
     ) {
-        let Context { now, tree, slot, ref mut out, arrived_ms: received_ms, mut wait } = *context;
+        let Context { now, tree, slot, ref mut out, arrived_ms: received_ms, wait } = *context;
+        let mut wait = Some(wait);
         let (start, max_length) = (out.len(), self.options.max_length);
         let mut reading = self.reading(tree, slot, identities);
         reading.serve(xid, op, body, max_length, out);
         if let Some(excess) = reading.excess {
             self.log_excess(now, slot, excess);
         }
-        let bytes = out.len() - start + gap_bytes(&self.gaps);
+        let bytes = out.len() - start + gap_bytes(&self.scratch.gaps);
         // These cost time in proportion to their replies.
         let is_plain = matches!(
             op,
@@ -214,10 +210,10 @@ impl Front {
                 | ReadKind::Ping
         );
         if bytes >= EFFORT_BYTES || !is_plain {
-            let begun_ms = self.pace.now_ms.max(now.mono_ms);
+            let begun_ms = self.pace.now_ms().max(now.mono_ms);
             self.pace.spend(if is_plain { bytes / EFFORT_BYTES } else { COSTLY });
-            if self.pace.now_ms.saturating_sub(begun_ms) > begun_ms.saturating_sub(received_ms) {
-                wait = Wait::Nothing;
+            if self.pace.now_ms().saturating_sub(begun_ms) > begun_ms.saturating_sub(received_ms) {
+                wait = None;
             }
         }
         let answers =
@@ -276,22 +272,13 @@ impl Front {
             return Flow::Drop;
         };
         self.options.limits.add_identities(&mut load, op, body, &connection.identities);
-        let unanswered = &mut connection.unanswered;
-        unanswered.last_submitted += 1;
-        if !load.is_nothing() {
-            unanswered.loads.push_back((unanswered.last_submitted, load));
-            unanswered.heavy_bytes += load.heavy_bytes();
-        }
-        let copy = self.bodies.copy(body);
+        let before = self.flow.submit(context.slot, load);
+        let copy = self.scratch.bodies.copy(body);
         if notes_slow {
-            let reads = unanswered.parked.iter().map(|read| Bytes::copy_from_slice(&read.body));
-            unanswered.bodies.extend(reads.chain([copy.clone()]));
+            let reads = before.iter().map(|read| Bytes::copy_from_slice(&read.body));
+            connection.bodies.extend(reads.chain([copy.clone()]));
         }
-        (unanswered.parked_bytes, unanswered.must_drain) = (0, false);
-        unanswered.submitted_reads += unanswered.parked.len();
-        unanswered.writes += 1;
-        self.in_flight.fetch_add(1, Ordering::Relaxed);
-        if let Some(audit) = &mut self.audit {
+        if let Some(audit) = &mut self.logs.audit {
             audit.submitted(
                 id,
                 connection.session,
@@ -308,10 +295,7 @@ impl Front {
             op,
             body: copy,
             identities: connection.identities.clone(),
-            before: match unanswered.parked.is_empty() {
-                true => Vec::new(),
-                false => std::mem::take(&mut unanswered.parked).into(),
-            },
+            before,
             received_ms: context.now.mono_ms,
         }));
         if op == OpCode::CLOSE_SESSION {
@@ -330,17 +314,18 @@ impl Front {
         slot: u32,
         outlets: &mut impl Outlets,
     ) {
-        while outlets.has_room(slot) && !self.pace.is_over && !self.waits_for_room(now, tree, slot)
-        {
-            let unanswered = &mut self.connections[slot as usize].unanswered;
-            let Some(mut read) = unanswered.parked.pop_front() else { break };
-            let (out, arrived_ms, wait) = (outlets.out(slot), read.received_ms, unanswered.wait);
+        while outlets.has_room(slot) && !self.pace.is_over() {
+            let client = self.connections[slot as usize].client(slot);
+            let Some((mut read, wait)) = self.flow.next_parked(now.mono_ms, tree, client) else {
+                break;
+            };
+            let (out, arrived_ms) = (outlets.out(slot), read.received_ms);
             let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MOST_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
                 && let Some(part) = cut_watches(read.op, &mut read.body, part_bytes)
             {
                 self.reading(tree, slot, Some(&read.identities)).serve_part(read.op, &part, out);
-                self.connections[slot as usize].unanswered.parked.push_front(read);
+                self.flow.repark(slot, read);
                 self.pace.spend(COSTLY);
                 continue;
             }
@@ -352,47 +337,8 @@ impl Front {
             );
             self.hand_gaps(slot, outlets);
         }
-        let unanswered = &mut self.connections[slot as usize].unanswered;
-        if unanswered.parked.is_empty() {
-            (unanswered.parked_bytes, unanswered.must_drain) = (0, false);
-            self.release_reserved(slot);
-        } else {
+        if !self.flow.finish_parked(slot) {
             self.leave_backlog(slot, outlets);
         }
-    }
-
-    /// Leaves the parked reads to [`Front::answer_backlog`]. No new request may overtake them.
-    pub(super) fn leave_backlog(&mut self, slot: u32, outlets: &mut impl Outlets) {
-        self.pause(slot);
-        // The caller looks for a backlog on the connections with output.
-        outlets.out(slot);
-    }
-
-    /// Returns whether parked reads or delayed requests wait only for a slice of the connection,
-    /// or until it has sent earlier replies. [`Front::answer_backlog`] handles them.
-    #[inline]
-    pub fn has_backlog(&self, slot: u32) -> bool {
-        self.has_runnable_reads(slot) || self.has_runnable_delays(slot)
-    }
-
-    #[inline]
-    fn has_runnable_reads(&self, slot: u32) -> bool {
-        let connection = &self.connections[slot as usize];
-        connection.unanswered.has_runnable_reads()
-            && !connection.unanswered.lacks_room
-            && connection.stage == Stage::Open
-    }
-
-    /// Handles more of a backlog. The caller holds the tree for reading, and has called
-    /// [`Front::drain`] since it took it.
-    pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
-        if self.has_runnable_reads(slot) {
-            self.answer_parked(now, tree, slot, outlets);
-            self.resume_paused(outlets);
-        }
-        if self.has_runnable_delays(slot) {
-            self.release_delayed(now, tree, slot, outlets);
-        }
-        outlets.out(slot);
     }
 }

@@ -1,27 +1,12 @@
 //! Notes slow requests for the log: whose they are, and what they have waited for.
 
-use super::{Front, forecast};
+use super::Front;
+use crate::flow::{Wait, forecast};
 use core::net::SocketAddr;
 use oxkeeper_proto::{OpCode, SessionId};
 
 /// Longer paths are cut off.
 const LONGEST_PATH_CHARS: usize = 256;
-
-/// What a request has waited for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wait {
-    /// Its turn: for earlier requests of its connection, or for other connections.
-    #[default]
-    Turn,
-    /// A commit: its own, or that of an earlier write of its session.
-    Commit,
-    /// A rate limit.
-    RateLimit,
-    /// Room in the budget for unsent bytes.
-    Room,
-    /// Nothing: most of the time was needed to answer it.
-    Nothing,
-}
 
 /// The slowest request since the metrics were last updated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,8 +21,8 @@ pub struct SlowRequest {
     pub peer: SocketAddr,
     /// From its arrival to its reply, milliseconds.
     pub latency_ms: u64,
-    /// What it has waited for.
-    pub wait: Wait,
+    /// What it has waited for; `None` if answering it took most of the time.
+    pub wait: Option<Wait>,
     /// Number of other slow requests.
     pub others: u64,
 }
@@ -45,13 +30,13 @@ pub struct SlowRequest {
 impl Front {
     /// Notes requests that take longer than this in [`FrontStats::slowest`](super::FrontStats).
     pub fn note_slower_than(&mut self, latency_ms: u64) {
-        self.slow_above_ms = latency_ms;
+        self.logs.slow_above_ms = latency_ms;
     }
 
     /// Returns whether the bodies of submitted requests are kept, for the sake of their paths.
     #[inline]
     pub(super) fn notes_slow(&self) -> bool {
-        self.slow_above_ms != u64::MAX
+        self.logs.slow_above_ms != u64::MAX
     }
 
     #[cold]
@@ -61,7 +46,7 @@ impl Front {
         op: OpCode,
         request: &[u8],
         latency_ms: u64,
-        wait: Wait,
+        wait: Option<Wait>,
     ) {
         let mut others = 0;
         if let Some(slowest) = &mut self.stats.slowest {

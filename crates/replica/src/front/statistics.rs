@@ -246,7 +246,7 @@ impl Front {
         answers: Answered,
         request: &[u8],
         bytes: usize,
-        wait: Wait,
+        wait: Option<Wait>,
     ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
         // ClickHouse does not have the limit of Java's client.
@@ -266,11 +266,11 @@ impl Front {
         now: Now,
         answers: Answered,
         request: &[u8],
-        wait: Wait,
+        wait: Option<Wait>,
     ) {
-        let now_ms = now.mono_ms.max(self.pace.now_ms);
+        let now_ms = now.mono_ms.max(self.pace.now_ms());
         let latency_ms = now_ms.saturating_sub(answers.received_ms);
-        if latency_ms > self.slow_above_ms {
+        if latency_ms > self.logs.slow_above_ms {
             self.note_slow(slot, answers.op, request, latency_ms, wait);
         }
         let stats = &mut self.connections[slot as usize].stats;

@@ -5,15 +5,38 @@
 use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::inbox::{Item, Service};
-use crate::request::Now;
+use crate::request::{ConnId, Now};
 use oxkeeper_proto::records::ConnectRequest;
 use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
 
 /// Clients that are let in at a time, so that a crowd does not hold up those that are connected.
 const LET_IN_AT_ONCE: usize = 64;
 /// How long clients wait for the throttle before they are looked at again, milliseconds.
 const THROTTLED_MS: u64 = 10;
+
+/// The connections that wait for a leader.
+#[derive(Default)]
+pub(super) struct Lobby {
+    /// Oldest first. Some may be closed.
+    waiting: VecDeque<ConnId>,
+    /// Whether they are let in: the history of the current leader is applied.
+    is_open: bool,
+    /// When the connection throttle may have tokens for them.
+    throttled_until_ms: Option<u64>,
+}
+
+impl Lobby {
+    pub fn set_open(&mut self, is_open: bool) {
+        self.is_open = is_open;
+    }
+
+    /// Makes a drain due, which looks at the waiting clients.
+    pub fn wake(&mut self) {
+        self.throttled_until_ms = Some(0);
+    }
+}
 
 impl Front {
     /// Puts a connect request off until there is a leader. Only then it shows whether this server
@@ -23,7 +46,7 @@ impl Front {
         let connection = &mut self.connections[slot as usize];
         (connection.stage, connection.timeout_ms, connection.request) =
             (Stage::Waiting, timeout_ms, Some(request.into()));
-        self.waiting.push_back(id);
+        self.lobby.waiting.push_back(id);
         Flow::Pause
     }
 
@@ -32,36 +55,37 @@ impl Front {
     /// Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
-        if !self.unwatching.is_empty() {
+        if self.connections.is_unwatching() {
             return Some(0);
         }
-        let throttled_ms = self.throttled_until_ms.filter(|_| self.lets_in).unwrap_or(u64::MAX);
+        let throttled_ms =
+            self.lobby.throttled_until_ms.filter(|_| self.lobby.is_open).unwrap_or(u64::MAX);
         let lease_ms = self.lease.next_timer_ms().unwrap_or(u64::MAX);
-        let timer_ms = self.timers.peek().map_or(u64::MAX, |timer| timer.0.0);
+        let timer_ms = self.flow.next_timer_ms();
         Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)
     }
 
     /// Handles the connect requests that have waited for a leader, a few in each turn. Those for
     /// which the throttle has no tokens wait longer: the server has made them come together.
     pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
-        self.throttled_until_ms = None;
-        if self.waiting.is_empty()
-            || !self.lets_in
-            || self.is_quiescing
+        self.lobby.throttled_until_ms = None;
+        if self.lobby.waiting.is_empty()
+            || !self.lobby.is_open
+            || self.flow.is_quiescing()
             || !matches!(self.service, Service::Full | Service::ReadOnly)
         {
             return;
         }
         let mut count = 0;
-        for _ in 0..self.waiting.len() {
-            let Some(id) = self.waiting.pop_front() else { break };
+        for _ in 0..self.lobby.waiting.len() {
+            let Some(id) = self.lobby.waiting.pop_front() else { break };
             let waiting =
                 self.connection(id).filter(|connection| connection.stage == Stage::Waiting);
             let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else {
                 continue;
             };
             if self.admission(now, timeout_ms) == Admission::Waits {
-                self.waiting.push_back(id);
+                self.lobby.waiting.push_back(id);
                 continue;
             }
             let connection = &mut self.connections[id.slot as usize];
@@ -72,8 +96,8 @@ impl Front {
             let connection = &mut self.connections[id.slot as usize];
             let Ok(deficit) = admitted else {
                 connection.request = Some(request);
-                self.waiting.push_front(id);
-                self.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
+                self.lobby.waiting.push_front(id);
+                self.lobby.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
                 return;
             };
             (connection.stage, connection.is_admitted) = (Stage::Connect, true);

@@ -26,10 +26,15 @@ pub trait Witness: Send + Sync {
 }
 
 impl Front {
+    /// Reports all sightings to `witness` from now on.
+    pub fn set_witness(&mut self, witness: std::sync::Arc<dyn Witness>) {
+        self.logs.witness = Some(witness);
+    }
+
     #[cold]
     pub(super) fn tell_witness(&self, slot: u32, what: Sighting) {
         let connection = &self.connections[slot as usize];
-        if let Some(witness) = &self.witness
+        if let Some(witness) = &self.logs.witness
             && connection.session != SessionId::NONE
         {
             witness.see(what, connection.session, connection.peer, &connection.identities);

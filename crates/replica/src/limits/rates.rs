@@ -1,5 +1,5 @@
 //! Rate limits: whom and what a rule covers, and how long a request has to wait for it.
-//! `front/delays.rs` holds the requests back.
+//! `flow/throttle.rs` holds the requests back.
 //!
 //! Each rate is a token bucket in the form of the generic cell rate algorithm. Its whole state is
 //! the time at which the requests so far are paid for, so all fronts share it without a lock.

@@ -289,7 +289,7 @@ impl Ensemble {
     }
 
     fn submit(&mut self, at: usize) {
-        for input in std::mem::take(&mut self.members[at].front.submissions) {
+        for input in std::mem::take(self.members[at].front.submissions()) {
             self.handle(at, input);
         }
     }

@@ -2,10 +2,10 @@
 //! bytes, and rate limits.
 
 use super::*;
+use oxkeeper_replica::flow::Pressure;
+use oxkeeper_replica::flow::Wait;
 use oxkeeper_replica::frame::Gap;
-use oxkeeper_replica::front::Wait;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
-use oxkeeper_replica::limits::unsent::Pressure;
 use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -54,8 +54,8 @@ impl World {
     fn shared_part(&mut self, slot: u32, frame: &[u8]) -> Gap {
         let (frame, mut out) = ((frame, self.now.mono_ms), Vec::new());
         self.front.frame_with_gaps(self.now, &self.tree, slot, frame, &mut out);
-        assert!(out.len() < 100 && self.front.gaps.len() == 1, "{} bytes are copied", out.len());
-        self.front.gaps.remove(0)
+        assert!(out.len() < 100 && self.front.gaps().len() == 1, "{} bytes are copied", out.len());
+        self.front.gaps().remove(0)
     }
 
     /// Lets time pass, and gives the connection slices until it has no backlog. Returns their
@@ -120,7 +120,7 @@ fn no_write_follows_a_read_with_a_long_reply() {
         world.sync();
         let sent = frames(world.wires.out(slot));
         assert_eq!(sent[1].1[..4], (children + 1).to_be_bytes(), "it sees its own write");
-        assert_eq!((world.front.is_paused(slot), world.front.reserved_bytes()), (false, 0));
+        assert_eq!((world.front.is_paused(slot), world.front.flow().reserved_bytes()), (false, 0));
     }
 }
 
@@ -129,14 +129,14 @@ fn a_long_list_waits_for_memory_and_short_replies_do_not() {
     let (mut world, slot) = World::with_children(20);
     let (other, _) = world.client();
     for (pressure, waited_ms) in [(Pressure::Over, 1000), (Pressure::FarOver, 60_000)] {
-        world.front.pressure = pressure;
+        world.front.set_pressure(pressure);
         assert_eq!(world.frame(slot, &list(100, "/q")), Flow::Pause);
         world.frame(other, &list(100, "/"));
         world.work(waited_ms - 100, slot);
         assert_eq!((world.xids(slot), world.xids(other)), (vec![], vec![100]));
         // A quarter of the timeout ends the wait, unless memory is very short.
         if pressure == Pressure::FarOver {
-            world.front.pressure = Pressure::High;
+            world.front.set_pressure(Pressure::High);
         }
         world.work(100, slot);
         assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
@@ -153,13 +153,13 @@ fn a_slow_read_counts_its_own_time_and_is_named() {
     assert!(!world.front.is_slice_over(), "cheap reads do not look at the clock");
     world.frame(slot, &list(101, "/q"));
     assert!(world.front.is_slice_over());
-    let slow = world.front.stats.slowest.take().unwrap();
-    assert_eq!((&*slow.path, slow.latency_ms, slow.wait), ("/q", 2, Wait::Nothing));
+    let slow = world.front.stats().slowest.take().unwrap();
+    assert_eq!((&*slow.path, slow.latency_ms, slow.wait), ("/q", 2, None));
     assert_eq!(world.front.connections().next().unwrap().stats.latency.max_ms, 2);
     world.frame(slot, &set(1, "/q", b"", -1));
     world.sync();
-    let slow = world.front.stats.slowest.take().unwrap();
-    assert_eq!((&*slow.path, slow.op, slow.wait), ("/q", OpCode::SET_DATA, Wait::Commit));
+    let slow = world.front.stats().slowest.take().unwrap();
+    assert_eq!((&*slow.path, slow.op, slow.wait), ("/q", OpCode::SET_DATA, Some(Wait::Commit)));
 }
 
 #[test]

@@ -2,10 +2,10 @@
 
 use super::reviewing::Stall;
 use oxkeeper_net::{Ledger, Output};
+use oxkeeper_replica::flow::Pressure;
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::front::{Front, Outlets};
 use oxkeeper_replica::limits::Limits;
-use oxkeeper_replica::limits::unsent::Pressure;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -94,14 +94,16 @@ impl Outputs {
     /// Reports what this reactor holds, and adopts the pressure of the whole server.
     #[inline]
     pub fn balance(&mut self, front: &mut Front) {
-        let held_bytes = (self.ledger.bytes() + front.reserved_bytes()) & !(REPORT_STEP_BYTES - 1);
+        let held_bytes =
+            (self.ledger.bytes() + front.flow().reserved_bytes()) & !(REPORT_STEP_BYTES - 1);
         if held_bytes != self.reported_bytes {
             self.limits.unsent.report(self.reported_bytes, held_bytes);
             self.reported_bytes = held_bytes;
         }
         let pressure = self.limits.unsent.pressure();
-        if pressure != front.pressure {
-            (front.pressure, self.allowance_bytes) = (pressure, pressure.allowance_bytes());
+        if pressure != front.flow().pressure() {
+            front.set_pressure(pressure);
+            self.allowance_bytes = pressure.allowance_bytes();
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::ready::Stamping;
 use super::*;
 use oxkeeper_replica::core::Input;
-use oxkeeper_replica::front::SLICE_US;
+use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_tree::Tree;
 use std::cell::Cell;
 
@@ -64,17 +64,17 @@ impl Reactor {
         let Some(mut connection) = self.connections[slot as usize].take() else { return false };
         (connection.is_listed, connection.is_heavy) = (false, false);
         front.begin_slice(self.stopwatch.now_us);
-        let submitted = front.submissions.len();
+        let submitted = front.submissions().len();
         let is_alive = self.read(now, front, slot, &mut connection, tree);
         tree.let_writers_in();
         let lap_us = self.stopwatch.lap();
         front.count_time(slot, lap_us);
-        if front.submissions.len() > submitted {
+        if front.submissions().len() > submitted {
             let size = |input: &Input| match input {
                 Input::Write(write) => WRITE_BYTES + write.body.len() as u64,
                 _ => 1,
             };
-            self.writers.push((slot, front.submissions[submitted..].iter().map(size).sum()));
+            self.writers.push((slot, front.submissions()[submitted..].iter().map(size).sum()));
         }
         let is_heavy = front.is_slice_over() || lap_us >= SLICE_US;
         if is_heavy {
@@ -178,8 +178,8 @@ impl Reactor {
                 let out = &mut outputs.outlets[slot as usize].output;
                 let frame = (frame, arrival.get().read_ms);
                 flow = front.frame_with_gaps(now, tree, slot, frame, out.tail());
-                if !front.gaps.is_empty() {
-                    out.splice(front.gaps.drain(..), &mut outputs.ledger);
+                if !front.gaps().is_empty() {
+                    out.splice(front.gaps().drain(..), &mut outputs.ledger);
                 }
                 // One read may bring thousands of requests with answers of a megabyte each.
                 let continues = flow == Flow::Continue

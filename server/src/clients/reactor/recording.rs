@@ -1,12 +1,13 @@
 //! How the statistics of a front become metrics, and lines about slow requests.
 
 use super::*;
-use oxkeeper_replica::front::{SlowRequest, Wait};
+use oxkeeper_replica::flow::Wait;
+use oxkeeper_replica::front::SlowRequest;
 
 impl Reactor {
     /// Moves the statistics of the front to the metrics.
     pub(super) fn record(&mut self, now: Now, front: &mut Front) {
-        let (recorder, stats) = (self.recorder.batch(), &mut front.stats);
+        let (recorder, stats) = (self.recorder.batch(), front.stats());
         recorder.packets_received(stats.received - self.received_before);
         recorder.packets_sent(stats.sent - self.sent_before);
         (self.received_before, self.sent_before) = (stats.received, stats.sent);
@@ -56,27 +57,25 @@ impl Reactor {
         let behind =
             if op.is_read() { ", and it waited behind a write of its session" } else { "" };
         let cause = match (wait, sync_ms, heavy) {
-            (Wait::Commit, Some(sync_ms), _) => {
+            (Some(Wait::Commit), Some(sync_ms), _) => {
                 format!("a sync of the log took {sync_ms} ms{behind}")
             }
-            (Wait::Commit, None, _) => format!(
+            (Some(Wait::Commit), None, _) => format!(
                 "no sync of the log took long; {} requests are in work{behind}",
                 self.dispatcher.core().in_flight()
             ),
-            (Wait::RateLimit, ..) => "a rate limit delayed it".to_owned(),
-            (Wait::Room, ..) => {
+            (Some(Wait::RateLimit), ..) => "a rate limit delayed it".to_owned(),
+            (Some(Wait::Memory), ..) => {
                 "it waited for memory, since unsent replies exceed oxkeeper.maxUnsentBytes"
                     .to_owned()
             }
-            (Wait::Nothing, ..) => "it took that long to answer".to_owned(),
-            (Wait::Turn, _, Some((other, address, _))) if other != session => format!(
+            (None, ..) => "it took that long to answer".to_owned(),
+            (Some(_), _, Some((other, address, _))) if other != session => format!(
                 "its reactor was busy, last with session {other} from {}",
                 JavaAddress(address)
             ),
-            (Wait::Turn, _, Some(_)) => {
-                "it waited behind costly requests of its session".to_owned()
-            }
-            (Wait::Turn, _, None) => {
+            (Some(_), _, Some(_)) => "it waited behind costly requests of its session".to_owned(),
+            (Some(_), _, None) => {
                 "it waited for its turn, or until its client had taken earlier replies".to_owned()
             }
         };

@@ -5,7 +5,7 @@
 //! budget for unsent bytes it closes the heaviest of those that do not keep up.
 
 use super::*;
-use oxkeeper_replica::limits::unsent::Pressure;
+use oxkeeper_replica::flow::Pressure;
 use std::sync::atomic::Ordering;
 
 /// The interval of reviews is this part of the shortest session timeout, within these bounds.
@@ -120,7 +120,7 @@ impl Reactor {
         let Some(next_ms) = &mut self.reviews.next_ms else { return };
         if *next_ms <= now.mono_ms {
             self.review(now, front);
-        } else if front.pressure == Pressure::FarOver {
+        } else if front.flow().pressure() == Pressure::FarOver {
             // Events can add hundreds of megabytes in a second.
             *next_ms = (*next_ms).min(now.mono_ms + LEAST_INTERVAL_MS);
         }
@@ -147,7 +147,7 @@ impl Reactor {
                 return is_noted;
             }
             let (is_blocked, event_bytes) = (connection.is_blocked, front.event_bytes(slot));
-            let fault = stall.judge(now.mono_ms, front.pressure, is_blocked, event_bytes);
+            let fault = stall.judge(now.mono_ms, front.flow().pressure(), is_blocked, event_bytes);
             faulty.extend(fault.map(|fault| (bytes, slot, fault)));
             // A writable event comes only when a third of the socket's buffer is free, which takes
             // a slow client longer than its timeout. An attempt shows any progress.
@@ -164,7 +164,9 @@ impl Reactor {
         for (bytes, slot, fault) in faulty.into_iter().take(MOST_CLOSED) {
             // Of the reactors at least one holds more than its share, and it is for those to act.
             let share_bytes = self.outputs.limits.unsent.most_bytes() / self.queues.len();
-            if front.pressure < Pressure::Over || self.outputs.reported_bytes <= share_bytes {
+            if front.flow().pressure() < Pressure::Over
+                || self.outputs.reported_bytes <= share_bytes
+            {
                 break;
             }
             self.close_for_budget(now, front, slot, bytes, fault);

@@ -4,7 +4,7 @@
 use super::reviewing::Stall;
 use super::*;
 use oxkeeper_net::Sent;
-use oxkeeper_replica::limits::unsent::Pressure;
+use oxkeeper_replica::flow::Pressure;
 
 /// Output of this length is queued.
 pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
@@ -58,7 +58,7 @@ impl Reactor {
 
     #[inline(always)]
     pub(super) fn write_audit_lines(&self, front: &mut Front) {
-        if let (Some(audit), Some(auditor)) = (&self.services.audit, &mut front.audit) {
+        if let (Some(audit), Some(auditor)) = (&self.services.audit, front.audit()) {
             auditor.lines.drain(..).for_each(|line| audit.change(&line));
         }
     }
@@ -124,7 +124,7 @@ impl Reactor {
         let outlet = &mut self.outputs.outlets[slot as usize];
         let (pending, sealed) = (outlet.output.pending_bytes(), connection.stream.sealed_bytes());
         let was_full = pending > self.outputs.allowance_bytes;
-        let at_once = match (connection.stream.is_protected(), front.pressure) {
+        let at_once = match (connection.stream.is_protected(), front.flow().pressure()) {
             (false, _) => SHARE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
             (true, _) => LEAST_SEALED_BYTES,

@@ -26,7 +26,7 @@ impl Ensemble {
         };
         let expected = answer(stranger.slot, &Op(600, op.1.clone()));
         assert_eq!((expected.0, answer(client.slot, op)), (Flow::Close, expected), "{}", op.0);
-        assert!(front.submissions.is_empty());
+        assert!(front.submissions().is_empty());
     }
 }
 

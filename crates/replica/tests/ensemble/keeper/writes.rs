@@ -1,7 +1,6 @@
 //! Keeper's writes: their answers at a leader and at a follower, and their plain transactions.
 
 use super::*;
-use oxkeeper_replica::audit::Auditor;
 use std::collections::BTreeSet;
 
 /// Runs a test with a client of the leader, and with one of a follower.
@@ -380,7 +379,7 @@ fn the_audit_log_names_each_znode_that_has_changed() {
     at_both(
         |_| {},
         |world, client| {
-            world.members[client.member].front.audit = Some(Auditor::default());
+            world.members[client.member].front.enable_audit();
             let mixed = [Op::ensure("/a/b", EPHEMERAL), Op::absent("/x", -1), Op::set("/a", b"")];
             for (op, expected) in [
                 (Op::ensure("/a", PERSISTENT), "create /a persistent true"),
@@ -394,7 +393,7 @@ fn the_audit_log_names_each_znode_that_has_changed() {
                 (Op::remove("/a", 2), ""),
             ] {
                 world.ask(client, op);
-                let audit = world.members[client.member].front.audit.as_mut().unwrap();
+                let audit = world.members[client.member].front.audit().unwrap();
                 let lines = audit.lines.drain(..).map(|line| {
                     let success = line.success.to_string();
                     let words =
@@ -410,8 +409,8 @@ fn the_audit_log_names_each_znode_that_has_changed() {
 #[test]
 fn a_write_beyond_the_default_limit_is_answered_and_audited_at_a_follower() {
     let (mut world, _) = Ensemble::speaking([false; 3], |core| core.max_length = 4 << 20);
-    world.members[0].front.audit = Some(Auditor::default());
+    world.members[0].front.enable_audit();
     let client = world.client(0, 30_000);
     world.expect(client, [(Op::set("/", &vec![7; 3 << 20]), "ok v1")]);
-    assert_eq!(world.members[0].front.audit.as_ref().unwrap().lines.len(), 1);
+    assert_eq!(world.members[0].front.audit().unwrap().lines.len(), 1);
 }

@@ -4,28 +4,40 @@
 //! their effort, and the clock is read after some dozens of cheap ones, or after a costly one. The
 //! same readings give the latencies of reads.
 
-use super::Front;
-
 /// The time that a connection gets before the next one, microseconds.
 pub const SLICE_US: u64 = 1000;
 /// Effort after which the clock is read. A cheap request has an effort of 1.
-pub(super) const COSTLY: usize = 32;
+pub(crate) const COSTLY: usize = 32;
 /// Bytes of a request or reply that have an effort of 1.
-pub(super) const EFFORT_BYTES: usize = 256;
+pub(crate) const EFFORT_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// Returns the monotonic clock in microseconds. Without it no slice ends.
     clock: Option<fn() -> u64>,
     /// Since the last reading.
     effort: usize,
     until_us: u64,
     /// The last reading, milliseconds.
-    pub now_ms: u64,
-    pub is_over: bool,
+    now_ms: u64,
+    is_over: bool,
 }
 
 impl Pace {
+    pub fn new(clock: fn() -> u64) -> Self {
+        Self { clock: Some(clock), ..Self::default() }
+    }
+
+    #[inline]
+    pub fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    #[inline]
+    pub fn is_over(&self) -> bool {
+        self.is_over
+    }
+
     pub fn has_clock(&self) -> bool {
         self.clock.is_some()
     }
@@ -38,7 +50,7 @@ impl Pace {
     }
 
     #[inline]
-    fn begin(&mut self, now_us: u64) {
+    pub fn begin(&mut self, now_us: u64) {
         (self.effort, self.until_us, self.is_over) = (0, now_us + SLICE_US, false);
         self.now_ms = now_us / 1000;
     }
@@ -58,25 +70,5 @@ impl Pace {
             let now_us = clock();
             (self.now_ms, self.is_over) = (now_us / 1000, now_us >= self.until_us);
         }
-    }
-}
-
-impl Front {
-    /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
-    /// must then serve [`Front::has_backlog`].
-    pub fn use_clock(&mut self, clock: fn() -> u64) {
-        self.pace.clock = Some(clock);
-    }
-
-    /// Begins the slice of a connection.
-    #[inline]
-    pub fn begin_slice(&mut self, now_us: u64) {
-        self.pace.begin(now_us);
-    }
-
-    /// Returns whether the connection has used up its slice.
-    #[inline]
-    pub fn is_slice_over(&self) -> bool {
-        self.pace.is_over
     }
 }

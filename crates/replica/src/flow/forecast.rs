@@ -13,7 +13,7 @@ const LONGEST_DECODED_BYTES: usize = 16 << 10;
 
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
 /// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
-pub(super) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
+pub(crate) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
     weighed_operations(None, op, body, |op, path, _| each(op, path));
 }
 
@@ -121,7 +121,7 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
 }
 
 /// Returns about how long the reply to a read is.
-pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
+pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
     match Payload::of(op) {
         Payload::None => 0,
         Payload::Ephemerals => {

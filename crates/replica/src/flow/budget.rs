@@ -40,20 +40,20 @@ impl Pressure {
 /// The budget. It has cache lines of its own, since each turn of each reactor reads it.
 #[derive(Debug)]
 #[repr(align(128))]
-pub struct Unsent {
+pub struct Budget {
     most_bytes: usize,
     used_bytes: AtomicUsize,
     /// Number of connections that were closed to keep it.
     pub closed: AtomicU64,
 }
 
-impl Default for Unsent {
+impl Default for Budget {
     fn default() -> Self {
         Self::new(DEFAULT_BYTES)
     }
 }
 
-impl Unsent {
+impl Budget {
     /// Creates a budget of this size.
     pub fn new(most_bytes: usize) -> Self {
         Self { most_bytes, used_bytes: AtomicUsize::new(0), closed: AtomicU64::new(0) }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_default_is_smaller_in_a_small_container() {
-        let of = |mebibytes: Option<u64>| Unsent::default_bytes(mebibytes.map(|n| n << 20)) >> 20;
+        let of = |mebibytes: Option<u64>| Budget::default_bytes(mebibytes.map(|n| n << 20)) >> 20;
         assert_eq!([None, Some(4096), Some(256), Some(16)].map(of), [64, 64, 32, 4]);
     }
 }

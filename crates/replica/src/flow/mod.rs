@@ -1,0 +1,507 @@
+//! Flow control: decides when a connection is read, when its requests run, and when its output is
+//! sent. A front reports what happens to its [`FlowControl`], and asks it before each such step.
+//! [`Wait`] lists the reasons for which the answer can be "not yet".
+//!
+//! | module | content |
+//! |---|---|
+//! | `pipeline` | the unanswered requests of a connection, and their limits |
+//! | `throttle` | requests that a rate limit delays |
+//! | `budget` | the server's memory budget for pending output |
+//! | `pace` | time slices |
+//! | `forecast` | the cost of a request before it runs |
+
+mod budget;
+pub(crate) mod forecast;
+pub(crate) mod pace;
+mod pipeline;
+mod throttle;
+
+pub use budget::{Budget, Pressure};
+pub use pace::SLICE_US;
+pub(crate) use pipeline::Pipeline;
+pub(crate) use throttle::{Client, Delayed};
+
+use crate::frame::SHARED_FROM_BYTES;
+use crate::limits::{Limits, Load};
+use crate::request::Parked;
+use oxkeeper_proto::{OpCode, ReadKind, SessionId};
+use oxkeeper_tree::Tree;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use throttle::{DelayQueue, Throttle};
+
+/// Limit on the expected replies to the parked reads of a front.
+const MAX_RESERVED_BYTES: usize = 2 << 20;
+/// How often a read that waits for memory is retried.
+const MEMORY_RETRY_MS: u64 = 50;
+
+/// Why a request, a reply or a whole connection waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Wait {
+    /// For a time slice, behind its own earlier requests or other connections.
+    #[default]
+    Turn,
+    /// For a commit: its own, or that of an earlier write of its session.
+    Commit,
+    /// For a rate limit.
+    RateLimit,
+    /// For room in the memory budget.
+    Memory,
+    /// For a step of SASL authentication on another thread.
+    Authentication,
+    /// For the renewal of the server's lease.
+    Lease,
+}
+
+/// The flow control state of one connection.
+#[derive(Default)]
+struct Lane {
+    /// Distinguishes the timers of successive connections in one slot.
+    generation: u32,
+    pipeline: Pipeline,
+    /// Boxed, because it exists only under rate limits.
+    delayed: Option<Box<DelayQueue>>,
+    /// Whether it is in [`FlowControl::paused`].
+    is_paused: bool,
+    is_authenticating: bool,
+    is_held: bool,
+}
+
+/// Flow control for the connections of one front, which it knows by their slots.
+pub struct FlowControl {
+    limits: Arc<Limits>,
+    /// Unanswered writes on the whole server, and `globalOutstandingLimit`.
+    in_flight: Arc<AtomicUsize>,
+    max_in_flight: usize,
+    lanes: Vec<Lane>,
+    /// Connections whose pipelines are full. Some may be closed.
+    paused: Vec<u32>,
+    /// Connections whose parked reads no longer wait for a write.
+    runnable: Vec<u32>,
+    /// Time, slot and generation of the connections that wait for a rate limit or for memory.
+    timers: BinaryHeap<Reverse<(u64, u32, u32)>>,
+    /// The sum of [`Pipeline::reserved_bytes`].
+    reserved_bytes: usize,
+    pressure: Pressure,
+    throttle: Throttle,
+    /// Before a reload, no deferred request is started.
+    is_quiescing: bool,
+    /// Calls that [`Self::assert_invariants`] skips.
+    skipped_checks: usize,
+}
+
+/// Connections.
+impl FlowControl {
+    pub(crate) fn new(
+        limits: Arc<Limits>,
+        in_flight: Arc<AtomicUsize>,
+        max_in_flight: usize,
+    ) -> Self {
+        Self {
+            limits,
+            in_flight,
+            max_in_flight,
+            lanes: Vec::new(),
+            paused: Vec::new(),
+            runnable: Vec::new(),
+            timers: BinaryHeap::new(),
+            reserved_bytes: 0,
+            pressure: Pressure::Low,
+            throttle: Throttle::default(),
+            is_quiescing: false,
+            skipped_checks: 0,
+        }
+    }
+
+    pub(crate) fn open(&mut self, slot: u32) {
+        if slot as usize == self.lanes.len() {
+            self.lanes.push(Lane::default());
+        }
+        debug_assert_eq!(self.queued(slot), 0, "a closed connection has left requests");
+    }
+
+    pub(crate) fn close(&mut self, slot: u32) {
+        let lane = &mut self.lanes[slot as usize];
+        let next = Lane { generation: lane.generation.wrapping_add(1), ..Lane::default() };
+        let Lane { pipeline, delayed, .. } = std::mem::replace(lane, next);
+        self.reserved_bytes -= pipeline.reserved_bytes();
+        pipeline.into_loads().for_each(|load| self.limits.release(load));
+        if let Some(queue) = delayed {
+            self.throttle.discard(*queue);
+        }
+    }
+
+    /// Returns why a connection must not be read.
+    #[inline]
+    pub fn read_wait(&self, slot: u32) -> Option<Wait> {
+        let lane = &self.lanes[slot as usize];
+        if lane.is_paused {
+            Some(lane.pipeline.wait())
+        } else if lane.is_authenticating {
+            Some(Wait::Authentication)
+        } else {
+            self.throttle.is_full(lane.delayed.as_ref()?).then_some(Wait::RateLimit)
+        }
+    }
+
+    /// Returns why the output of a connection must not be sent.
+    #[inline]
+    pub fn send_wait(&self, slot: u32) -> Option<Wait> {
+        self.lanes[slot as usize].is_held.then_some(Wait::Lease)
+    }
+
+    /// Holds or releases the output of a connection. Returns whether it was held.
+    pub(crate) fn hold(&mut self, slot: u32, is_held: bool) -> bool {
+        std::mem::replace(&mut self.lanes[slot as usize].is_held, is_held)
+    }
+
+    pub(crate) fn set_authenticating(&mut self, slot: u32, is_on: bool) {
+        self.lanes[slot as usize].is_authenticating = is_on;
+    }
+
+    /// Returns the number of a connection's requests that were read and not answered.
+    pub(crate) fn queued(&self, slot: u32) -> usize {
+        let lane = &self.lanes[slot as usize];
+        lane.pipeline.len() + lane.delayed.as_ref().map_or(0, |queue| queue.frames().len())
+    }
+
+    /// Returns how much of the memory budget is used.
+    #[inline]
+    pub fn pressure(&self) -> Pressure {
+        self.pressure
+    }
+
+    pub(crate) fn set_pressure(&mut self, pressure: Pressure) {
+        self.pressure = pressure;
+    }
+
+    /// Returns the expected size of the replies to parked reads.
+    #[inline]
+    pub fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes
+    }
+
+    #[inline]
+    pub(crate) fn next_timer_ms(&self) -> u64 {
+        self.timers.peek().map_or(u64::MAX, |timer| timer.0.0)
+    }
+
+    /// Returns a connection whose timer has fired, so that it may have a backlog again.
+    #[inline]
+    pub(crate) fn poll_timer(&mut self, now_ms: u64) -> Option<u32> {
+        while self.next_timer_ms() <= now_ms {
+            let Reverse((_, slot, generation)) = self.timers.pop()?;
+            let lane = &mut self.lanes[slot as usize];
+            if lane.generation == generation {
+                lane.pipeline.wake();
+                lane.delayed.iter_mut().for_each(|queue| queue.wake());
+                return Some(slot);
+            }
+        }
+        None
+    }
+
+    fn set_timer(&mut self, slot: u32, at_ms: u64) {
+        self.timers.push(Reverse((at_ms, slot, self.lanes[slot as usize].generation)));
+    }
+
+    /// Checks the queue and byte accounting in debug builds. A large state is checked less often,
+    /// so that the mean cost of a call is constant.
+    #[inline]
+    pub(crate) fn assert_invariants(&mut self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        if self.skipped_checks > 0 {
+            self.skipped_checks -= 1;
+            return;
+        }
+        let is_paused = |slot: &&u32| self.lanes[**slot as usize].is_paused;
+        let paused = self.lanes.iter().filter(|lane| lane.is_paused).count();
+        assert_eq!(self.paused.iter().filter(is_paused).count(), paused, "each is listed once");
+        let pipelines = self.lanes.iter().map(|lane| &lane.pipeline);
+        pipelines.clone().for_each(Pipeline::assert_invariants);
+        assert_eq!(pipelines.map(Pipeline::reserved_bytes).sum::<usize>(), self.reserved_bytes);
+        self.throttle
+            .assert_invariants(self.lanes.iter().filter_map(|lane| lane.delayed.as_deref()));
+        let sleeps = |lane: &&Lane| {
+            lane.pipeline.sleeps() || lane.delayed.as_ref().is_some_and(|queue| queue.sleeps())
+        };
+        assert!(
+            self.lanes.iter().filter(sleeps).count() <= self.timers.len(),
+            "a timer is missing"
+        );
+        let size: usize = (0..self.lanes.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
+        self.skipped_checks = size / 32;
+    }
+}
+
+/// Unanswered requests.
+impl FlowControl {
+    #[inline]
+    pub(crate) fn pipeline(&self, slot: u32) -> &Pipeline {
+        &self.lanes[slot as usize].pipeline
+    }
+
+    /// Pauses a connection if it or the server has too many unanswered requests. Returns whether
+    /// it did.
+    #[inline]
+    pub(crate) fn pause_if_full(&mut self, slot: u32) -> bool {
+        let is_full = self.pipeline(slot).is_full(self.max_in_flight) || self.is_overloaded();
+        if is_full {
+            self.pause(slot);
+        }
+        is_full
+    }
+
+    #[inline]
+    fn is_overloaded(&self) -> bool {
+        self.in_flight.load(Relaxed) > self.max_in_flight || self.limits.is_exhausted()
+    }
+
+    pub(crate) fn pause(&mut self, slot: u32) {
+        if !std::mem::replace(&mut self.lanes[slot as usize].is_paused, true) {
+            self.paused.push(slot);
+        }
+    }
+
+    /// Calls `resume` for each paused connection that may be read again.
+    #[inline]
+    pub(crate) fn resume_paused(&mut self, mut resume: impl FnMut(u32)) {
+        if self.paused.is_empty() {
+            return;
+        }
+        let limit = if self.is_overloaded() { 0 } else { self.max_in_flight };
+        self.paused.retain(|&slot| {
+            let lane = &mut self.lanes[slot as usize];
+            if lane.is_paused && lane.pipeline.may_resume(limit) {
+                lane.is_paused = false;
+                resume(slot);
+            }
+            lane.is_paused
+        });
+    }
+
+    /// Counts a write for the core. Returns the parked reads, which go with it.
+    #[inline(always)]
+    pub(crate) fn submit(&mut self, slot: u32, load: Load) -> Vec<Parked> {
+        self.in_flight.fetch_add(1, Relaxed);
+        self.lanes[slot as usize].pipeline.submit(load)
+    }
+
+    /// Counts writes that the core has answered or dropped, even if their connections are closed.
+    #[inline]
+    pub(crate) fn writes_finished(&self, count: usize) {
+        let before = self.in_flight.fetch_sub(count, Relaxed);
+        debug_assert!(before >= count, "more writes have finished than were submitted");
+    }
+
+    /// Counts the core's reply to a connection's write, or to a read that went with one.
+    #[inline]
+    pub(crate) fn answered(&mut self, slot: u32, is_write: bool) {
+        let pipeline = &mut self.lanes[slot as usize].pipeline;
+        if !is_write {
+            self.reserved_bytes -= pipeline.read_answered();
+        } else if let Some(load) = pipeline.write_answered() {
+            self.limits.release(load);
+        }
+        if pipeline.has_runnable_reads() {
+            self.runnable.push(slot);
+        }
+    }
+
+    /// Parks later reads as if behind a write, until [`Self::lift_barrier`]. So many `replies` to
+    /// reads arrive before that.
+    pub(crate) fn add_barrier(&mut self, slot: u32, replies: usize) {
+        self.lanes[slot as usize].pipeline.add_barrier(replies);
+    }
+
+    pub(crate) fn lift_barrier(&mut self, slot: u32) {
+        let pipeline = &mut self.lanes[slot as usize].pipeline;
+        pipeline.lift_barrier();
+        if pipeline.has_runnable_reads() {
+            self.runnable.push(slot);
+        }
+    }
+
+    /// Takes the connections whose parked reads no longer wait for a write.
+    #[inline]
+    pub(crate) fn take_runnable(&mut self) -> Option<Vec<u32>> {
+        (!self.runnable.is_empty()).then(|| std::mem::take(&mut self.runnable))
+    }
+
+    /// Parks a read. `waited` is what it has waited for so far.
+    pub(crate) fn park(&mut self, slot: u32, read: Parked, reply_bytes: usize, waited: Wait) {
+        let pipeline = &mut self.lanes[slot as usize].pipeline;
+        let Some(bytes) = pipeline.park(read, reply_bytes, waited) else { return };
+        self.reserved_bytes += bytes;
+        if self.reserved_bytes > MAX_RESERVED_BYTES || self.pressure >= Pressure::Over {
+            pipeline.require_drain();
+        }
+    }
+
+    /// Counts further memory that the parked reads keep alive.
+    pub(crate) fn charge_parked(&mut self, slot: u32, bytes: usize) {
+        self.lanes[slot as usize].pipeline.charge(bytes);
+    }
+
+    /// Returns whether a read has to wait, because its reply needs much memory over the budget.
+    pub(crate) fn lacks_memory(
+        &self,
+        tree: &Tree,
+        session: SessionId,
+        op: ReadKind,
+        body: &[u8],
+    ) -> bool {
+        let op = OpCode::from(op);
+        // Data is shared with the tree, and a client needs its watches back at once.
+        self.pressure >= Pressure::Over
+            && !matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
+            && forecast::reply_bytes(tree, session, op, body) >= SHARED_FROM_BYTES
+    }
+
+    /// Takes the first parked read and what it has waited for, unless it has to wait for memory.
+    pub(crate) fn next_parked(
+        &mut self,
+        now_ms: u64,
+        tree: &Tree,
+        client: Client<'_>,
+    ) -> Option<(Parked, Wait)> {
+        let read = self.pipeline(client.slot).parked().front()?;
+        let may_wait =
+            now_ms < read.received_ms + client.max_wait_ms() || self.pressure == Pressure::FarOver;
+        let waits = may_wait && self.lacks_memory(tree, client.session, read.op, &read.body);
+        let pipeline = &mut self.lanes[client.slot as usize].pipeline;
+        if !waits {
+            return pipeline.pop_parked();
+        }
+        if !pipeline.sleep() {
+            self.set_timer(client.slot, now_ms + MEMORY_RETRY_MS);
+        }
+        None
+    }
+
+    /// Puts back the rest of a read that is answered in parts.
+    pub(crate) fn repark(&mut self, slot: u32, read: Parked) {
+        self.lanes[slot as usize].pipeline.repark(read);
+    }
+
+    /// Ends a series of [`Self::next_parked`]. Returns whether no read is left.
+    pub(crate) fn finish_parked(&mut self, slot: u32) -> bool {
+        let released = self.lanes[slot as usize].pipeline.finish_parked();
+        self.reserved_bytes -= released.unwrap_or(0);
+        released.is_some()
+    }
+}
+
+/// Rate limits.
+impl FlowControl {
+    /// Adopts changed rules, and calls `wake` for each connection with delayed requests.
+    #[inline]
+    pub(crate) fn follow_rates(&mut self, mut wake: impl FnMut(u32)) {
+        if !self.throttle.follow(&self.limits.rates) {
+            return;
+        }
+        for (lane, slot) in self.lanes.iter_mut().zip(0..) {
+            if lane.delayed.as_mut().is_some_and(|queue| queue.restart()) {
+                wake(slot);
+            }
+        }
+    }
+
+    /// Returns whether there are rules, or requests that earlier rules have delayed.
+    #[inline]
+    pub(crate) fn is_throttling(&self) -> bool {
+        self.throttle.is_active()
+    }
+
+    pub(crate) fn has_delayed(&self, slot: u32) -> bool {
+        self.lanes[slot as usize].delayed.as_ref().is_some_and(|queue| !queue.frames().is_empty())
+    }
+
+    /// Returns whether [`Self::next_delayed`] is due.
+    #[inline]
+    pub(crate) fn has_runnable_delayed(&self, slot: u32) -> bool {
+        let lane = &self.lanes[slot as usize];
+        lane.delayed.as_ref().is_some_and(|queue| !queue.frames().is_empty() && !queue.sleeps())
+            && !(lane.is_paused || lane.is_authenticating || self.is_quiescing)
+    }
+
+    /// Takes the tokens for a connection's next request, and returns how long it has to wait.
+    pub(crate) fn take_tokens(
+        &mut self,
+        now_ms: u64,
+        tree: &Tree,
+        client: Client<'_>,
+        op: OpCode,
+        body: &[u8],
+    ) -> u64 {
+        let queue = self.lanes[client.slot as usize].delayed.get_or_insert_default();
+        let wait_ms = self.throttle.take_tokens(queue, now_ms, tree, client, op, body);
+        if wait_ms > 0 {
+            self.set_timer(client.slot, now_ms + wait_ms);
+        }
+        wait_ms
+    }
+
+    /// Queues a request that has just been read.
+    pub(crate) fn delay(&mut self, slot: u32, request: Delayed) {
+        let queue = self.lanes[slot as usize].delayed.get_or_insert_default();
+        self.throttle.push_back(queue, request);
+    }
+
+    /// Takes the first delayed request if it is due, and returns whether it has its tokens.
+    pub(crate) fn next_delayed(&mut self, now_ms: u64, slot: u32) -> Option<(Delayed, bool)> {
+        let queue = self.lanes[slot as usize].delayed.as_mut()?;
+        let Some(due_ms) = queue.sleep_if_early(now_ms) else { return self.throttle.pop(queue) };
+        self.set_timer(slot, due_ms);
+        None
+    }
+
+    /// Puts back a request from [`Self::next_delayed`] that has to wait for its tokens.
+    pub(crate) fn delay_again(&mut self, slot: u32, request: Delayed) {
+        let queue = self.lanes[slot as usize].delayed.get_or_insert_default();
+        self.throttle.push_front(queue, request);
+    }
+}
+
+/// Reload.
+impl FlowControl {
+    pub(crate) fn quiesce(&mut self, is_on: bool) {
+        self.is_quiescing = is_on;
+    }
+
+    pub(crate) fn is_quiescing(&self) -> bool {
+        self.is_quiescing
+    }
+
+    /// Returns what the next process needs: the parked reads and the delayed frames.
+    pub(crate) fn export(
+        &self,
+        slot: u32,
+    ) -> (impl Iterator<Item = &Parked>, impl Iterator<Item = &[u8]>) {
+        // No `..`, so that the compiler flags a new field. The next process derives the ignored ones.
+        let Lane {
+            pipeline,
+            delayed,
+            generation: _,
+            is_paused: _,
+            is_authenticating: _,
+            is_held: _,
+        } = &self.lanes[slot as usize];
+        let delayed = delayed.iter().flat_map(|queue| queue.frames());
+        (pipeline.parked().iter(), delayed.map(|request| &*request.frame))
+    }
+
+    /// Parks the reads of the previous process. A timer has them answered in the first turn.
+    pub(crate) fn adopt(&mut self, now_ms: u64, slot: u32, reads: Vec<Parked>) {
+        if !reads.is_empty() {
+            reads.into_iter().for_each(|read| self.park(slot, read, 0, Wait::Turn));
+            self.pause(slot);
+            self.runnable.push(slot);
+            self.set_timer(slot, now_ms);
+        }
+    }
+}

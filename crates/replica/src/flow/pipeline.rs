@@ -1,0 +1,243 @@
+//! The unanswered requests of one connection.
+//!
+//! A read behind an unanswered write is *parked*. If another write follows, the core answers the
+//! reads between the two under the tree's write lock, whether or not the client takes the replies.
+//! That suits short replies only. After a read with a long reply the pipeline therefore has to
+//! *drain*: the connection is paused, and the front answers the read in a slice of its own.
+
+use super::Wait;
+use super::forecast::Payload;
+use crate::limits::Load;
+use crate::request::Parked;
+use std::collections::VecDeque;
+
+/// Limits on the number and size of the reads that wait for writes.
+const MAX_READS: usize = 128;
+const MAX_PARKED_BYTES: usize = 1 << 20;
+/// A parked read reserves memory if it has this size together with its reply.
+const MIN_RESERVED_BYTES: usize = 1 << 10;
+/// Limit on what the reads between writes reserve.
+const MAX_RESERVED_BYTES: usize = 256 << 10;
+
+#[derive(Default)]
+pub(crate) struct Pipeline {
+    /// Unanswered writes and barriers.
+    writes: usize,
+    /// Reads behind the last write.
+    parked: VecDeque<Parked>,
+    /// Their size. It is reset when none is left.
+    parked_bytes: usize,
+    /// Unanswered reads that went to the core with a write.
+    submitted_reads: usize,
+    /// Numbers of the last submitted and the last answered write.
+    last_submitted: u64,
+    last_answered: u64,
+    /// What unanswered writes count in the server's limits, with their numbers.
+    loads: VecDeque<(u64, Load)>,
+    /// Size of the heavy ones among these writes.
+    heavy_bytes: usize,
+    /// What reads have reserved. It is reset when none is left.
+    reserved_bytes: usize,
+    must_drain: bool,
+    /// Whether the first parked read waits for memory, with a timer.
+    sleeps: bool,
+    /// What the parked reads have waited for.
+    waited: Wait,
+}
+
+impl Pipeline {
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.writes + self.parked.len()
+    }
+
+    #[inline]
+    pub fn has_writes(&self) -> bool {
+        self.writes > 0
+    }
+
+    pub fn parked(&self) -> &VecDeque<Parked> {
+        &self.parked
+    }
+
+    pub fn must_drain(&self) -> bool {
+        self.must_drain
+    }
+
+    /// Returns whether there are parked reads that wait neither for a write nor for memory.
+    #[inline]
+    pub fn has_runnable_reads(&self) -> bool {
+        self.writes == 0 && !self.parked.is_empty() && !self.sleeps
+    }
+
+    /// Returns what the first request waits for.
+    #[inline]
+    pub(super) fn wait(&self) -> Wait {
+        match (self.writes, self.sleeps) {
+            (1.., _) => Wait::Commit,
+            (0, true) => Wait::Memory,
+            (0, false) => Wait::Turn,
+        }
+    }
+
+    #[inline]
+    fn reads(&self) -> usize {
+        self.parked.len() + self.submitted_reads
+    }
+
+    #[inline]
+    pub(super) fn is_full(&self, max_requests: usize) -> bool {
+        self.len() >= max_requests
+            || self.reads() >= MAX_READS
+            || self.parked_bytes > MAX_PARKED_BYTES
+            || self.must_drain
+    }
+
+    /// Requires half of each limit, so that a connection is not paused again by its next frame.
+    pub(super) fn may_resume(&self, max_requests: usize) -> bool {
+        self.len() == 0
+            || (self.writes > 0
+                && !self.must_drain
+                && self.len() <= max_requests / 2
+                && self.reads() <= MAX_READS / 2
+                && self.parked_bytes <= MAX_PARKED_BYTES / 2)
+    }
+
+    #[inline(always)]
+    pub(super) fn submit(&mut self, load: Load) -> Vec<Parked> {
+        self.writes += 1;
+        self.last_submitted += 1;
+        if !load.is_nothing() {
+            self.loads.push_back((self.last_submitted, load));
+            self.heavy_bytes += load.heavy_bytes();
+        }
+        if self.parked.is_empty() {
+            return Vec::new();
+        }
+        (self.parked_bytes, self.must_drain, self.sleeps) = (0, false, false);
+        self.submitted_reads += self.parked.len();
+        std::mem::take(&mut self.parked).into()
+    }
+
+    /// Returns the load of the write, if it has one.
+    #[inline]
+    pub(super) fn write_answered(&mut self) -> Option<Load> {
+        self.writes -= 1;
+        self.last_answered += 1;
+        let &(_, load) = self.loads.front().filter(|(number, _)| *number == self.last_answered)?;
+        self.loads.pop_front();
+        self.heavy_bytes -= load.heavy_bytes();
+        Some(load)
+    }
+
+    /// Returns the reserved bytes that are released.
+    pub(super) fn read_answered(&mut self) -> usize {
+        self.submitted_reads -= 1;
+        self.release()
+    }
+
+    fn release(&mut self) -> usize {
+        if self.reads() == 0 { std::mem::take(&mut self.reserved_bytes) } else { 0 }
+    }
+
+    pub(super) fn add_barrier(&mut self, replies: usize) {
+        self.writes += 1;
+        self.submitted_reads += replies;
+    }
+
+    pub(super) fn lift_barrier(&mut self) {
+        self.writes -= 1;
+    }
+
+    /// Returns the bytes that the read reserves, unless it is too small for that.
+    pub(super) fn park(
+        &mut self,
+        read: Parked,
+        mut reply_bytes: usize,
+        waited: Wait,
+    ) -> Option<usize> {
+        let body_bytes = read.body.len();
+        if matches!(Payload::of(read.op.into()), Payload::Children | Payload::Parts) {
+            // Earlier writes may make the list longer than it is now.
+            reply_bytes += self.heavy_bytes;
+        }
+        // A read with nothing before it is parked only because it is costly.
+        self.must_drain |= self.len() == 0;
+        self.waited =
+            if self.writes > 0 && waited != Wait::RateLimit { Wait::Commit } else { waited };
+        self.parked_bytes += body_bytes;
+        self.parked.push_back(read);
+        if body_bytes + reply_bytes < MIN_RESERVED_BYTES {
+            return None;
+        }
+        // A long reply needs no reservation, since it is not made before there is room for it.
+        let is_long = reply_bytes > MAX_RESERVED_BYTES;
+        let bytes = body_bytes + if is_long { 0 } else { reply_bytes };
+        self.reserved_bytes += bytes;
+        self.must_drain |= is_long || self.reserved_bytes > MAX_RESERVED_BYTES;
+        Some(bytes)
+    }
+
+    pub(super) fn require_drain(&mut self) {
+        self.must_drain = true;
+    }
+
+    pub(super) fn charge(&mut self, bytes: usize) {
+        self.parked_bytes += bytes;
+    }
+
+    pub(super) fn pop_parked(&mut self) -> Option<(Parked, Wait)> {
+        debug_assert_eq!(self.writes, 0, "a read overtakes a write");
+        self.sleeps = false;
+        Some((self.parked.pop_front()?, self.waited))
+    }
+
+    pub(super) fn repark(&mut self, read: Parked) {
+        self.parked.push_front(read);
+    }
+
+    /// Returns the reserved bytes that are released, if no read is parked.
+    pub(super) fn finish_parked(&mut self) -> Option<usize> {
+        self.parked.is_empty().then(|| {
+            (self.parked_bytes, self.must_drain) = (0, false);
+            self.release()
+        })
+    }
+
+    /// Makes the first read wait for memory. Returns whether it did already.
+    pub(super) fn sleep(&mut self) -> bool {
+        self.waited = Wait::Memory;
+        std::mem::replace(&mut self.sleeps, true)
+    }
+
+    pub(super) fn sleeps(&self) -> bool {
+        self.sleeps
+    }
+
+    pub(super) fn wake(&mut self) {
+        self.sleeps = false;
+    }
+
+    pub(super) fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes
+    }
+
+    pub(super) fn into_loads(self) -> impl Iterator<Item = Load> {
+        self.loads.into_iter().map(|(_, load)| load)
+    }
+
+    pub(super) fn assert_invariants(&self) {
+        let unanswered = self.last_answered + 1..=self.last_submitted;
+        assert!(self.last_submitted - self.last_answered <= self.writes as u64);
+        assert!(self.loads.iter().all(|(number, _)| unanswered.contains(number)));
+        assert_eq!(
+            self.heavy_bytes,
+            self.loads.iter().map(|(_, load)| load.heavy_bytes()).sum::<usize>()
+        );
+        assert!(self.parked_bytes >= self.parked.iter().map(|read| read.body.len()).sum());
+        assert!(
+            !self.parked.is_empty() || (self.parked_bytes == 0 && !self.must_drain && !self.sleeps)
+        );
+        assert!(self.reads() > 0 || self.reserved_bytes == 0, "a reservation has leaked");
+    }
+}

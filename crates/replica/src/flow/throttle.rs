@@ -1,0 +1,248 @@
+//! Delays the requests that exceed a rate limit ([`crate::limits::rates`]).
+//!
+//! A delayed request waits here with those behind it, and the connection is read ahead, so that its
+//! pings arrive. A client that stops pinging expires although it has requests left.
+
+use super::forecast;
+use crate::limits::rates::{Rates, RuleSet, Subject, Usage};
+use core::net::IpAddr;
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::{OpCode, SessionId};
+use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
+
+/// A connection with more delayed bytes is not read.
+const READ_AHEAD_BYTES: usize = 1 << 20;
+/// While all connections of a front have more, each is read ahead by [`LEAST_READ_AHEAD_BYTES`].
+const FRONT_READ_AHEAD_BYTES: usize = 8 << 20;
+const LEAST_READ_AHEAD_BYTES: usize = 4 << 10;
+/// Memory of a delayed frame besides its bytes.
+const ENTRY_BYTES: usize = 48;
+/// Bytes that count for the header and the Stat of each reply.
+const REPLY_BYTES: usize = 88;
+
+/// What flow control needs to know about a connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Client<'a> {
+    pub slot: u32,
+    pub session: SessionId,
+    pub timeout_ms: u64,
+    pub peer: IpAddr,
+    pub identities: &'a [Identity],
+}
+
+impl Client<'_> {
+    /// Returns how long a request may be withheld. A client that has been idle for a third of its
+    /// timeout disconnects after another third without a byte from the server.
+    pub(super) fn max_wait_ms(&self) -> u64 {
+        self.timeout_ms / 4
+    }
+}
+
+/// A delayed request.
+pub(crate) struct Delayed {
+    pub frame: Box<[u8]>,
+    pub arrived_ms: u64,
+}
+
+impl Delayed {
+    fn bytes(&self) -> usize {
+        self.frame.len() + ENTRY_BYTES
+    }
+}
+
+/// The delayed requests of one connection.
+#[derive(Default)]
+pub(super) struct DelayQueue {
+    /// Positions of the rules for its address and identities.
+    own: Vec<usize>,
+    /// The version of the rules and the number of identities for which `own` was found.
+    own_for: (u64, usize),
+    frames: VecDeque<Delayed>,
+    bytes: usize,
+    /// When the first request may run; `None` if it has not taken its tokens yet.
+    due_ms: Option<u64>,
+    /// Whether a timer is set for that time.
+    sleeps: bool,
+}
+
+impl DelayQueue {
+    pub fn frames(&self) -> &VecDeque<Delayed> {
+        &self.frames
+    }
+
+    pub fn sleeps(&self) -> bool {
+        self.sleeps
+    }
+
+    pub fn wake(&mut self) {
+        self.sleeps = false;
+    }
+
+    /// Makes the first request take its tokens again. Returns whether there is one.
+    pub fn restart(&mut self) -> bool {
+        (self.due_ms, self.sleeps) = (None, false);
+        !self.frames.is_empty()
+    }
+
+    /// Returns the time for a new timer, if another timer has woken the queue too early.
+    pub fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
+        self.due_ms.filter(|due_ms| *due_ms > now_ms).inspect(|_| self.sleeps = true)
+    }
+}
+
+/// A front's copy of the rules, and the sum of its queues.
+#[derive(Default)]
+pub(super) struct Throttle {
+    is_active: bool,
+    version: u64,
+    all: RuleSet,
+    /// Positions of the rules for paths.
+    of_paths: Vec<usize>,
+    /// What the current request uses of the rules, by their positions.
+    usages: Vec<(usize, Usage)>,
+    delayed_bytes: usize,
+}
+
+impl Throttle {
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    /// Adopts the current rules. Returns whether they have changed.
+    #[inline]
+    pub fn follow(&mut self, rates: &Rates) -> bool {
+        // The version first: a change in between is then adopted again in the next turn.
+        let version = rates.version();
+        if version == self.version {
+            return false;
+        }
+        (self.version, self.all) = (version, rates.rules());
+        let is_of_path = |at: &usize| matches!(self.all[*at].rule.subject, Subject::Path(_));
+        self.of_paths = (0..self.all.len()).filter(is_of_path).collect();
+        self.is_active = !self.all.is_empty() || self.delayed_bytes > 0;
+        true
+    }
+
+    /// Returns whether the connection must not be read further ahead.
+    pub fn is_full(&self, queue: &DelayQueue) -> bool {
+        let is_tight = self.delayed_bytes > FRONT_READ_AHEAD_BYTES;
+        queue.bytes > if is_tight { LEAST_READ_AHEAD_BYTES } else { READ_AHEAD_BYTES }
+    }
+
+    pub fn push_back(&mut self, queue: &mut DelayQueue, request: Delayed) {
+        self.resize(queue, queue.bytes + request.bytes());
+        queue.frames.push_back(request);
+    }
+
+    pub fn push_front(&mut self, queue: &mut DelayQueue, request: Delayed) {
+        self.resize(queue, queue.bytes + request.bytes());
+        queue.frames.push_front(request);
+    }
+
+    /// Takes the first request, and returns whether it has its tokens.
+    pub fn pop(&mut self, queue: &mut DelayQueue) -> Option<(Delayed, bool)> {
+        let request = queue.frames.pop_front()?;
+        self.resize(queue, queue.bytes - request.bytes());
+        if queue.frames.is_empty() {
+            queue.frames = VecDeque::new();
+        }
+        Some((request, queue.due_ms.take().is_some()))
+    }
+
+    pub fn discard(&mut self, mut queue: DelayQueue) {
+        self.resize(&mut queue, 0);
+    }
+
+    fn resize(&mut self, queue: &mut DelayQueue, bytes: usize) {
+        self.delayed_bytes = self.delayed_bytes + bytes - queue.bytes;
+        queue.bytes = bytes;
+    }
+
+    pub fn assert_invariants<'a>(&self, queues: impl Iterator<Item = &'a DelayQueue>) {
+        let mut bytes = 0;
+        for queue in queues {
+            assert_eq!(queue.bytes, queue.frames.iter().map(Delayed::bytes).sum::<usize>());
+            assert!(queue.due_ms.is_none() || !queue.frames.is_empty(), "tokens without a request");
+            bytes += queue.bytes;
+        }
+        assert_eq!(bytes, self.delayed_bytes);
+        assert!(self.is_active || bytes == 0, "new requests would overtake delayed ones");
+    }
+
+    /// Takes the tokens for a request. Returns how long it has to wait; the caller sets the timer.
+    pub fn take_tokens(
+        &mut self,
+        queue: &mut DelayQueue,
+        now_ms: u64,
+        tree: &Tree,
+        client: Client<'_>,
+        op: OpCode,
+        body: &[u8],
+    ) -> u64 {
+        // What opens, restores or closes a connection is free: a client cannot do without it.
+        if !(op.is_read() || op.is_write())
+            || matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
+        {
+            return 0;
+        }
+        self.find_usages(queue, tree, client, op, body);
+        let take = |(at, usage): (usize, Usage)| {
+            self.all[at].take(now_ms, usage, client.session, client.max_wait_ms())
+        };
+        let wait_ms = self.usages.drain(..).map(take).max().unwrap_or(0);
+        if wait_ms > 0 {
+            (queue.due_ms, queue.sleeps) = (Some(now_ms + wait_ms), true);
+        }
+        wait_ms
+    }
+
+    /// Fills [`Self::usages`]. Each operation of a multi counts, with an equal share of its bytes,
+    /// and a recursive removal counts once for each znode.
+    fn find_usages(
+        &mut self,
+        queue: &mut DelayQueue,
+        tree: &Tree,
+        client: Client<'_>,
+        op: OpCode,
+        body: &[u8],
+    ) {
+        let Self { version, all, of_paths, usages, .. } = self;
+        let Client { session, peer, identities, .. } = client;
+        let DelayQueue { own, own_for, .. } = queue;
+        // A connection never loses an identity, so their number tells whether they have changed.
+        if *own_for != (*version, identities.len()) {
+            *own_for = (*version, identities.len());
+            let covers = |at: &usize| all[*at].rule.subject.covers_client(peer, identities);
+            *own = (0..all.len()).filter(covers).collect();
+        }
+        if own.is_empty() && of_paths.is_empty() {
+            return;
+        }
+        let mut count = 0;
+        forecast::weighed_operations(Some(tree), op, body, |op, path, znodes| {
+            count += znodes as u64;
+            let of_path = of_paths.iter().filter(|at| all[**at].rule.subject.covers_path(path));
+            for &at in own.iter().chain(of_path) {
+                let found =
+                    usages.iter().position(|(other, _)| *other == at).unwrap_or_else(|| {
+                        usages.push((at, Usage::default()));
+                        usages.len() - 1
+                    });
+                let usage = &mut usages[found].1;
+                *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += znodes as u64;
+                if all[at].rule.bytes.is_some() {
+                    let payload_bytes = match op {
+                        OpCode::GET_EPHEMERALS => forecast::reply_bytes(tree, session, op, body),
+                        _ => forecast::payload_bytes(tree, op, path),
+                    };
+                    usage.bytes += (REPLY_BYTES + payload_bytes) as u64;
+                }
+            }
+        });
+        for (_, usage) in usages {
+            usage.bytes += body.len() as u64 * (usage.reads + usage.writes) / count;
+        }
+    }
+}

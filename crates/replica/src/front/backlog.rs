@@ -1,0 +1,107 @@
+//! Runs the requests that [flow control](crate::flow) has deferred: parked reads, and requests that
+//! a rate limit has delayed.
+
+use super::{Context, Flow, Front, Outlets, Stage};
+use crate::flow::pace::EFFORT_BYTES;
+use crate::flow::{Delayed, Wait};
+use crate::request::Now;
+use oxkeeper_proto::records::RequestHeader;
+use oxkeeper_proto::{OpCode, Reader, Record as _};
+use oxkeeper_tree::Tree;
+
+impl Front {
+    /// Returns whether deferred requests wait only for a slice of the connection, or until it has
+    /// sent earlier replies. [`Front::answer_backlog`] runs them.
+    #[inline]
+    pub fn has_backlog(&self, slot: u32) -> bool {
+        (self.flow.pipeline(slot).has_runnable_reads() || self.flow.has_runnable_delayed(slot))
+            && self.is_open(slot)
+    }
+
+    /// Runs more of a backlog. The caller holds the tree for reading, and has called
+    /// [`Front::drain`] since it took it.
+    pub fn answer_backlog(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
+        if self.is_open(slot) && self.flow.pipeline(slot).has_runnable_reads() {
+            self.answer_parked(now, tree, slot, outlets);
+            self.flow.resume_paused(|slot| outlets.resume(slot));
+        }
+        if self.has_runnable_delayed(slot) {
+            self.run_delayed(now, tree, slot, outlets);
+        }
+        outlets.out(slot);
+        self.flow.assert_invariants();
+    }
+
+    /// Leaves the parked reads to [`Front::answer_backlog`]. No new request may overtake them.
+    pub(super) fn leave_backlog(&mut self, slot: u32, outlets: &mut impl Outlets) {
+        self.flow.pause(slot);
+        // The caller looks for a backlog on the connections with output.
+        outlets.out(slot);
+    }
+
+    /// Adopts changed rate limits, which also apply to the delayed requests.
+    #[inline]
+    pub fn follow_rates(&mut self, outlets: &mut impl Outlets) {
+        self.flow.follow_rates(|slot| _ = outlets.out(slot));
+    }
+
+    /// Handles a request while there are rate limits. Pings overtake, as their xid allows.
+    #[inline(never)]
+    pub(super) fn limited_request(&mut self, context: &mut Context<'_>, frame: &[u8]) -> Flow {
+        let Context { now, tree, slot, arrived_ms, .. } = *context;
+        let is_ping = split(frame).is_some_and(|(op, _)| op == OpCode::PING);
+        if is_ping || !(self.flow.has_delayed(slot) || self.exceeds_rate(now, tree, slot, frame)) {
+            return self.request(context, frame);
+        }
+        self.touch(now, slot);
+        self.flow.delay(slot, Delayed { frame: frame.into(), arrived_ms });
+        if self.is_paused(slot) { Flow::Pause } else { Flow::Continue }
+    }
+
+    pub(super) fn has_runnable_delayed(&self, slot: u32) -> bool {
+        self.flow.has_runnable_delayed(slot) && self.is_open(slot)
+    }
+
+    fn run_delayed(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
+        while self.has_runnable_delayed(slot)
+            && outlets.has_room(slot)
+            && !self.pace.is_over()
+            && let Some((request, has_tokens)) = self.flow.next_delayed(now.mono_ms, slot)
+        {
+            if !has_tokens && self.exceeds_rate(now, tree, slot, &request.frame) {
+                self.flow.delay_again(slot, request);
+                break;
+            }
+            let Delayed { frame, arrived_ms } = request;
+            let (out, wait) = (outlets.out(slot), Wait::RateLimit);
+            let flow =
+                self.request(&mut Context { now, tree, slot, out, arrived_ms, wait }, &frame);
+            self.hand_gaps(slot, outlets);
+            self.pace.spend(1 + frame.len() / EFFORT_BYTES);
+            if matches!(flow, Flow::Drop | Flow::Close) {
+                self.connections[slot as usize].stage = Stage::Closing;
+                return outlets.close(slot);
+            }
+        }
+        if self.is_open(slot) && !self.is_paused(slot) {
+            outlets.resume(slot);
+        }
+    }
+
+    /// Takes the tokens for a request, and returns whether it has to wait for them.
+    fn exceeds_rate(&mut self, now: Now, tree: &Tree, slot: u32, frame: &[u8]) -> bool {
+        let Some((op, body)) = split(frame) else { return false };
+        let Some(op) = self.meaning(slot, op, body) else { return false };
+        let connection = &mut self.connections[slot as usize];
+        let wait_ms = self.flow.take_tokens(now.mono_ms, tree, connection.client(slot), op, body);
+        connection.stats.delayed_ms += wait_ms;
+        wait_ms > 0
+    }
+}
+
+/// Returns the operation and the body of a request.
+fn split(frame: &[u8]) -> Option<(OpCode, &[u8])> {
+    let mut r = Reader::new(frame);
+    let header = RequestHeader::read(&mut r).ok()?;
+    Some((OpCode(header.kind), r.rest()))
+}

@@ -1,0 +1,199 @@
+//! The table of a front's connections. A slot is reused only when neither a watch nor an inbox item
+//! can refer to its last connection.
+
+use super::ConnectionStats;
+use super::liveness::LastTouch;
+use crate::flow::Client;
+use crate::flow::pace::{COSTLY, Pace};
+use crate::inbox::FrontShared;
+use crate::request::{Identities, Now};
+use bytes::Bytes;
+use core::net::SocketAddr;
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::SessionId;
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+/// Paths of a closed connection whose watches are removed at a time.
+const UNWATCHED_AT_ONCE: usize = 128;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The slot is free.
+    Free,
+    /// The next frame is a connect request.
+    Connect,
+    /// The connect request waits for a leader.
+    Waiting,
+    /// The core has been asked for the session.
+    Opening,
+    /// Requests are served.
+    Open,
+    /// Nothing more is read.
+    Closing,
+}
+
+pub(super) struct Connection {
+    pub generation: u32,
+    pub stage: Stage,
+    pub peer: SocketAddr,
+    pub identities: Identities,
+    pub session: SessionId,
+    pub timeout_ms: i32,
+    /// Whether the client's protocol has the flag for read-only servers.
+    pub knows_read_only: bool,
+    /// Whether it only waits for the peer to close it, see [`super::Front::hide`].
+    pub is_hidden: bool,
+    pub is_by_secure_port: bool,
+    /// Whether the server has ended it. Nothing more is sent.
+    pub is_ended: bool,
+    /// Whether the client has closed its side. What it has sent before may be unread.
+    pub has_left: bool,
+    /// The flags of Keeper's dialect that it has read.
+    pub keeper: oxkeeper_proto::keeper::Features,
+    pub last_touch: LastTouch,
+    /// The connect request while it waits for a leader.
+    pub request: Option<Box<[u8]>>,
+    /// The throttle has admitted it already.
+    pub is_admitted: bool,
+    /// The bodies of its submitted requests, if slow requests are logged.
+    pub bodies: VecDeque<Bytes>,
+    /// Size of its output after the last attempt to send it.
+    pub unsent_bytes: usize,
+    /// Size of all events that it was sent.
+    pub event_bytes: u64,
+    pub established_ms: i64,
+    pub stats: ConnectionStats,
+}
+
+impl Connection {
+    pub fn client(&self, slot: u32) -> Client<'_> {
+        Client {
+            slot,
+            session: self.session,
+            timeout_ms: u64::try_from(self.timeout_ms).unwrap_or(0),
+            peer: self.peer.ip(),
+            identities: &self.identities,
+        }
+    }
+}
+
+/// The connections by slot, free slots included.
+#[derive(Default)]
+pub(super) struct Connections {
+    slots: Vec<Connection>,
+    /// Number of connections that are not hidden.
+    shown_count: usize,
+    free: Vec<u32>,
+    /// Closed slots for which the inbox may still have items.
+    limbo: Vec<u32>,
+    /// Closed slots that still have watches.
+    unwatching: VecDeque<u32>,
+}
+
+impl Connections {
+    pub fn insert(&mut self, now: Now, peer: SocketAddr) -> u32 {
+        let mut connection = Connection {
+            generation: 0,
+            stage: Stage::Connect,
+            peer,
+            identities: Arc::new(vec![Identity::ip(peer.ip())]),
+            session: SessionId::NONE,
+            timeout_ms: 0,
+            knows_read_only: false,
+            is_hidden: false,
+            is_by_secure_port: false,
+            is_ended: false,
+            has_left: false,
+            keeper: Default::default(),
+            last_touch: LastTouch::default(),
+            request: None,
+            is_admitted: false,
+            bodies: VecDeque::new(),
+            unsent_bytes: 0,
+            event_bytes: 0,
+            established_ms: now.wall_ms,
+            stats: ConnectionStats::default(),
+        };
+        self.shown_count += 1;
+        if let Some(slot) = self.free.pop() {
+            connection.generation = self.slots[slot as usize].generation.wrapping_add(1);
+            self.slots[slot as usize] = connection;
+            slot
+        } else {
+            self.slots.push(connection);
+            u32::try_from(self.slots.len() - 1).expect("fewer connections than 2^32")
+        }
+    }
+
+    pub fn remove(&mut self, slot: u32, shared: &FrontShared) {
+        let connection = &mut self.slots[slot as usize];
+        let mut watches = shared.change_watches();
+        watches.mark_closed(slot, connection.generation);
+        self.shown_count -= usize::from(!connection.is_hidden);
+        connection.stage = Stage::Free;
+        connection.generation = connection.generation.wrapping_add(1);
+        (connection.identities, connection.request, connection.bodies) = Default::default();
+        if watches.remove_some(slot, UNWATCHED_AT_ONCE) {
+            self.limbo.push(slot);
+        } else {
+            self.unwatching.push_back(slot);
+        }
+    }
+
+    /// Frees closed slots, and removes their watches for one slice. The inbox has just been drained.
+    pub fn recycle(&mut self, shared: &FrontShared, pace: &mut Pace) {
+        // First, since the next inbox may still have events for the slots below.
+        self.free.append(&mut self.limbo);
+        if self.unwatching.is_empty() {
+            return;
+        }
+        pace.restart();
+        while let Some(&slot) = self.unwatching.front().filter(|_| !pace.is_over()) {
+            if shared.change_watches().remove_some(slot, UNWATCHED_AT_ONCE) {
+                self.unwatching.pop_front();
+                self.limbo.push(slot);
+            }
+            pace.spend(COSTLY);
+        }
+        pace.restart();
+    }
+
+    #[inline]
+    pub fn has_closed(&self) -> bool {
+        !self.limbo.is_empty() || self.is_unwatching()
+    }
+
+    #[inline]
+    pub fn is_unwatching(&self) -> bool {
+        !self.unwatching.is_empty()
+    }
+
+    pub fn shown_count(&self) -> usize {
+        self.shown_count
+    }
+
+    pub fn hide(&mut self, slot: u32) {
+        let connection = &mut self.slots[slot as usize];
+        if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
+            self.shown_count -= 1;
+        }
+    }
+}
+
+impl Deref for Connections {
+    type Target = [Connection];
+
+    #[inline]
+    fn deref(&self) -> &[Connection] {
+        &self.slots
+    }
+}
+
+impl DerefMut for Connections {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut [Connection] {
+        &mut self.slots
+    }
+}
