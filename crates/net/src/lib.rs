@@ -6,7 +6,6 @@
 mod descriptors;
 mod limits;
 mod listener;
-mod output;
 mod protected;
 mod queue;
 mod read;
@@ -16,7 +15,6 @@ mod write;
 pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
-pub use output::{Ledger, Output, Sent};
 pub use protected::{Opened, Protection};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};

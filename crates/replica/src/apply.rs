@@ -2,7 +2,7 @@
 //! of the fronts.
 //!
 //! The caller holds the tree's write lock. Reads that a client has submitted between two writes run
-//! here, between these two. The front submits only reads with short replies (`front/credit.rs`).
+//! here, between these two. The front submits only reads with short replies (`flow/pipeline.rs`).
 
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};

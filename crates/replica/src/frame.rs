@@ -1,9 +1,9 @@
 //! Encodes frames for clients: a length, a reply header and a record.
 
-use bytes::Bytes;
 use oxkeeper_proto::code::STATE_SYNC_CONNECTED;
 use oxkeeper_proto::records::WatcherEvent;
 use oxkeeper_proto::{ErrorCode, EventType, Record, Write};
+use oxkeeper_tree::shared::Shared;
 
 /// xid of watch events.
 pub const NOTIFICATION_XID: i32 = -1;
@@ -19,7 +19,7 @@ pub const LONGEST_BYTES: usize = i32::MAX as usize;
 pub const SHARED_FROM_BYTES: usize = 8 << 10;
 
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
-pub type Gap = (usize, Bytes);
+pub type Gap = (usize, Shared);
 
 /// Copies shared parts into the buffer that has left them out. Their positions must ascend.
 pub fn fill_gaps(out: &mut Vec<u8>, gaps: &mut Vec<Gap>) {

@@ -13,10 +13,10 @@
 //! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
 
 use crate::plan::NodeId;
+use crate::shared::{Shared, SharedCache};
 use crate::tree::Tree;
-use bytes::Bytes;
 use oxkeeper_proto::{Write as _, java_string};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Binary logarithm of [`CHUNK_BYTES`].
 const CHUNK_BITS: u32 = 13;
@@ -77,7 +77,7 @@ struct Many {
     singles: Vec<Box<[u8]>>,
     free_singles: Vec<u32>,
     /// The list as replies contain it, until the last of them is sent or the names change.
-    encoded: Cached<Weak<List>>,
+    encoded: Cached<SharedCache>,
     /// The [`sort_key`] of each name in ascending order; empty if they are not known.
     order: Cached<Vec<u64>>,
 }
@@ -103,19 +103,6 @@ impl<T: Default> Clone for Cached<T> {
     }
 }
 
-/// The bytes are an allocation of their own, since a weak reference keeps that of its `Arc`.
-#[derive(Debug)]
-struct List(Vec<u8>);
-
-/// Lends a [`List`] to a [`Bytes`].
-struct SharedList(Arc<List>);
-
-impl AsRef<[u8]> for SharedList {
-    fn as_ref(&self) -> &[u8] {
-        &self.0.0
-    }
-}
-
 impl Tree {
     /// Returns the length of the names of a node's children in a reply, in constant time. Each
     /// character beyond U+FFFF takes two more bytes there.
@@ -125,7 +112,7 @@ impl Tree {
 
     /// Returns what [`Node::write_children`](crate::Node::write_children) appends, if the list is a
     /// long one. All callers get the same memory while one of them holds it and the list stays.
-    pub fn shared_children(&self, node: NodeId) -> Option<Bytes> {
+    pub fn shared_children(&self, node: NodeId) -> Option<Shared> {
         self.slots.extra(node.0)?.children.shared()
     }
 }
@@ -296,7 +283,7 @@ impl ChildNames {
         }
         if let Names::Many(many) = &mut self.names {
             many.bytes -= 4 + many.name(at).len();
-            *many.encoded.get_mut() = Weak::new();
+            *many.encoded.get_mut() = SharedCache::default();
             if !many.order.get_mut().is_empty() {
                 let key = sort_key(many.name(at), at, self.bits);
                 many.order.get_mut().retain(|other| *other != key);
@@ -430,18 +417,14 @@ impl ChildNames {
         }
     }
 
-    fn shared(&self) -> Option<Bytes> {
+    fn shared(&self) -> Option<Shared> {
         let Names::Many(many) = &self.names else { return None };
         // Other reactors wait here for the list, which takes no longer than to encode their own.
-        let mut encoded = many.encoded.lock();
-        let list = encoded.upgrade().unwrap_or_else(|| {
+        Some(many.encoded.lock().get_or_insert_with(|| {
             let mut bytes = Vec::new();
             self.write(&mut bytes);
-            bytes.shrink_to_fit();
-            Arc::new(List(bytes))
-        });
-        *encoded = Arc::downgrade(&list);
-        Some(Bytes::from_owner(SharedList(list)))
+            bytes
+        }))
     }
 
     /// Returns the names, in any order.
@@ -527,7 +510,7 @@ impl Many {
 
     fn insert(&mut self, name: &[u8]) -> u32 {
         self.bytes += 4 + name.len();
-        *self.encoded.get_mut() = Weak::new();
+        *self.encoded.get_mut() = SharedCache::default();
         while !self.chunks[self.open as usize].has_room(name) {
             match self.spare.pop() {
                 Some(spare) => {

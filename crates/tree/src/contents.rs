@@ -11,11 +11,11 @@ mod compaction;
 
 use crate::blocks::{Ahead, Blocks};
 use crate::owners;
+use crate::shared::{Allocation, Shared};
 use crate::slab::Slab;
 use crate::tree::Node;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use oxkeeper_proto::records::StatPersisted;
-use std::sync::Arc;
 
 /// Cells begin at multiples of this many bytes.
 const UNIT: usize = 8;
@@ -86,21 +86,21 @@ pub(crate) struct Content<'a> {
     fields: &'a [u8],
     bytes: &'a [u8],
     /// Holds the content, unless that is a cell.
-    allocation: Option<&'a Arc<[u8]>>,
+    allocation: Option<&'a Allocation>,
 }
 
 impl Node<'_> {
     /// Returns the data without a copy, if it is long enough to have an allocation of its own.
     /// Later changes of the node leave these bytes as they are.
-    pub fn shared_data(&self) -> Option<Bytes> {
+    pub fn shared_data(&self) -> Option<Shared> {
         let Content { bytes, allocation, .. } = self.content();
-        Some(Bytes::from_owner(Arc::clone((*allocation)?)).slice_ref(bytes))
+        Some((*allocation)?.share_suffix(bytes.len()))
     }
 }
 
 impl<'a> Content<'a> {
     #[inline(always)]
-    fn new(cell: &'a [u8], allocation: Option<&'a Arc<[u8]>>) -> Self {
+    fn new(cell: &'a [u8], allocation: Option<&'a Allocation>) -> Self {
         let flags = cell[0];
         let (length, rest) = if flags & IS_LONG == 0 {
             (usize::from(cell[1]), &cell[2..])
@@ -179,7 +179,7 @@ pub(crate) struct Contents {
     pages: Vec<Page>,
     blocks: Blocks,
     sizes: Vec<Size>,
-    allocated: Slab<Arc<[u8]>>,
+    allocated: Slab<Option<Allocation>>,
     free_allocated: Vec<u32>,
 }
 
@@ -235,8 +235,8 @@ impl Contents {
             let (page, start) = place(at);
             (&self.bytes[page][start..], None)
         } else {
-            let allocation = self.allocated.get(at - ALLOCATED);
-            (&allocation[..], Some(allocation))
+            let allocation = self.allocated.get(at - ALLOCATED).as_ref().expect("it is in use");
+            (allocation.bytes(), Some(allocation))
         };
         Content::new(cell, allocation)
     }
@@ -298,7 +298,7 @@ impl Contents {
             return;
         }
         if at >= ALLOCATED {
-            *self.allocated.get_mut(at - ALLOCATED) = Arc::default();
+            *self.allocated.get_mut(at - ALLOCATED) = None;
             self.free_allocated.push(at - ALLOCATED);
             return;
         }
@@ -328,8 +328,8 @@ impl Contents {
         if at <= NULL || at == NOWHERE {
             false
         } else if at >= ALLOCATED {
-            let allocation = self.allocated.get(at - ALLOCATED);
-            allocation.len() == length && Arc::strong_count(allocation) == 1
+            let allocation = self.allocated.get(at - ALLOCATED).as_ref().expect("it is in use");
+            allocation.bytes().len() == length && !allocation.is_shared()
         } else {
             length <= LONGEST_CELL && usize::from(self.pages[place(at).0].size) == size_for(length)
         }
@@ -341,7 +341,7 @@ impl Contents {
             let (page, start) = place(at);
             &mut self.bytes[page][start..]
         } else {
-            Arc::make_mut(self.allocated.get_mut(at - ALLOCATED))
+            self.allocated.get_mut(at - ALLOCATED).as_mut().expect("it is in use").make_mut()
         }
     }
 
@@ -351,7 +351,7 @@ impl Contents {
         {
             return at;
         }
-        let bytes: Arc<[u8]> = std::iter::repeat_n(0, length).collect();
+        let bytes = Some(Allocation::zeroed(length));
         let number = match self.free_allocated.pop() {
             Some(number) => {
                 *self.allocated.get_mut(number) = bytes;

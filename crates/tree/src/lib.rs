@@ -24,6 +24,7 @@ mod owners;
 mod plan;
 pub mod quota;
 mod reports;
+pub mod shared;
 mod shrinking;
 mod slab;
 mod slots;

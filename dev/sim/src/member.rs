@@ -466,8 +466,14 @@ impl Member {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, front: usize) -> Vec<Seen> {
-        self.reactors.take_seen(front)
+    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
+        let mut seen = self.reactors.take_seen(now, front);
+        let touches = self.reactors.take_inputs(front);
+        if !touches.is_empty() {
+            self.handle(now, touches);
+            seen.append(&mut self.reactors.take_kept_alive(front));
+        }
+        seen
     }
 
     /// Notes that time has passed.

@@ -136,8 +136,8 @@ impl Process {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, front: usize) -> Vec<Seen> {
-        self.reactors.take_seen(front)
+    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
+        self.reactors.take_seen(now, front)
     }
 
     /// Notes that time has passed.

@@ -3,7 +3,10 @@
 use crate::machine::MAX_LENGTH;
 use crate::strain::{self, Strain};
 use oxkeeper_auth::Schemes;
+use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
+use oxkeeper_replica::flow::{Action, Eviction, Ledger, Output, Retained, SendAttempt};
+use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item};
 use oxkeeper_replica::reload::{self, State};
@@ -25,28 +28,58 @@ pub enum Seen {
     Close(u32),
     /// The server reads the connection again.
     Resume(u32),
+    /// Flow control has closed the connection.
+    Evicted(u32, Eviction),
+    /// A front under strain has kept a session with this timeout alive.
+    KeptAlive(SessionId, u64),
 }
 
-#[derive(Default)]
 struct Outputs {
-    buffers: Vec<Vec<u8>>,
+    by_slot: Vec<Output>,
+    /// Stands for [`Strain::ballast_bytes`].
+    ballast: Output,
+    ledger: Ledger,
     closes: Vec<u32>,
     resumes: Vec<u32>,
+    kept_alive: Vec<Seen>,
 }
 
 impl Outputs {
-    fn buffer(&mut self, slot: u32) -> &mut Vec<u8> {
+    fn new(ledger: Ledger) -> Self {
+        let (by_slot, ballast, closes, resumes, kept_alive) = Default::default();
+        Self { by_slot, ballast, ledger, closes, resumes, kept_alive }
+    }
+
+    fn output(&mut self, slot: u32) -> (&mut Output, &mut Ledger) {
         let slot = slot as usize;
-        if self.buffers.len() <= slot {
-            self.buffers.resize_with(slot + 1, Vec::new);
+        if self.by_slot.len() <= slot {
+            self.by_slot.resize_with(slot + 1, Output::default);
         }
-        &mut self.buffers[slot]
+        (&mut self.by_slot[slot], &mut self.ledger)
+    }
+
+    fn clear(&mut self, slot: u32) {
+        let (output, ledger) = self.output(slot);
+        output.clear(ledger);
     }
 }
 
 impl Outlets for Outputs {
     fn out(&mut self, slot: u32) -> &mut Vec<u8> {
-        self.buffer(slot)
+        self.output(slot).0.tail()
+    }
+
+    fn splice(&mut self, slot: u32, gaps: &mut Vec<Gap>) {
+        let (output, ledger) = self.output(slot);
+        output.splice(gaps.drain(..), ledger);
+    }
+
+    fn pending_bytes(&mut self, slot: u32) -> usize {
+        self.output(slot).0.pending_bytes()
+    }
+
+    fn retained(&mut self, slot: u32) -> Retained {
+        self.output(slot).0.retained()
     }
 
     fn close(&mut self, slot: u32) {
@@ -62,6 +95,61 @@ struct Reactor {
     front: Front,
     shared: Arc<FrontShared>,
     outputs: Outputs,
+}
+
+impl Reactor {
+    /// Sends the output that the lease and the sockets allow.
+    fn send(&mut self, now: Now, strain: Option<&Strain>, seen: &mut Vec<Seen>) {
+        let Self { front, outputs: Outputs { by_slot, ledger, closes, .. }, .. } = self;
+        for (output, slot) in by_slot.iter_mut().zip(0..).filter(|(it, _)| it.pending_bytes() > 0) {
+            let (offered_bytes, is_held) = (output.pending_bytes(), front.is_held(slot));
+            let is_full = strain.is_some_and(|it| it.is_socket_full(slot))
+                && front.is_open(slot)
+                && !closes.contains(&slot);
+            let mut bytes = Vec::new();
+            if is_held || is_full {
+                output.settle(0, ledger);
+                front.output_waits(now, slot, offered_bytes, is_full);
+            } else {
+                output.send(&mut bytes, usize::MAX, usize::MAX, ledger).expect("it is memory");
+            }
+            let (sent_bytes, has_progressed) = (bytes.len(), !bytes.is_empty());
+            if strain.is_some() && !is_held {
+                front.tried_to_send(
+                    now,
+                    slot,
+                    SendAttempt { offered_bytes, sent_bytes, has_progressed },
+                );
+            }
+            seen.extend(has_progressed.then_some(Seen::Bytes(slot, bytes)));
+        }
+    }
+
+    /// Carries out a review, and checks the reason of each eviction.
+    fn review(&mut self, now: Now, strain: &Strain, seen: &mut Vec<Seen>) {
+        let (Self { front, outputs, .. }, budget) = (self, &strain.limits.unsent);
+        front.balance(&mut outputs.ledger);
+        front.review(now, outputs);
+        while let Some((slot, action)) = front.poll_action(now) {
+            match action {
+                Action::KeepAlive => front.presume_alive(now, slot),
+                // Each turn tries all sockets.
+                Action::Retry => {}
+                Action::Close(reason) => {
+                    let is_over = |times| budget.used_bytes() > times * budget.max_bytes();
+                    let is_justified = match reason {
+                        Eviction::Stalled => is_over(1) && strain.is_socket_full(slot),
+                        Eviction::Ceiling => is_over(2) && outputs.pending_bytes(slot) > 0,
+                        Eviction::Unverifiable => !front.is_answered(slot),
+                    };
+                    assert!(is_justified, "a healthy connection is closed as {reason:?}");
+                    outputs.clear(slot);
+                    front.balance(&mut outputs.ledger);
+                    seen.push(Seen::Evicted(slot, reason));
+                }
+            }
+        }
+    }
 }
 
 /// The reactors of a process.
@@ -104,7 +192,7 @@ impl Reactors {
             if strain.is_some() {
                 front.use_clock(strain::clock_us);
             }
-            Reactor { front, shared, outputs: Outputs::default() }
+            Reactor { front, shared, outputs: Outputs::new(Ledger::new(&options.limits.unsent)) }
         };
         let count = strain.as_ref().map_or(DEFAULT_FRONTS, |strain| strain.fronts);
         Self { all: (0..count).map(reactor).collect(), strain }
@@ -122,10 +210,15 @@ impl Reactors {
 
     /// Does what a reactor does before it reads: it handles its inbox and its backlogs.
     fn begin_turn(&mut self, now: Now, tree: &Tree, front: usize) {
+        if let Some(strain) = &mut self.strain {
+            strain.begin_turn(now.mono_ms);
+            let Reactor { front, outputs, .. } = &mut self.all[0];
+            outputs.ballast.settle(strain.ballast_bytes, &mut outputs.ledger);
+            front.balance(&mut outputs.ledger);
+        }
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let Some(strain) = &mut self.strain else { return front.drain(now, tree, outputs) };
-        strain.begin_turn(now.mono_ms);
-        front.set_pressure(strain.pressure);
+        front.balance(&mut outputs.ledger);
         front.follow_rates(outputs);
         front.drain(now, tree, outputs);
         for slot in 0..front.slot_count() {
@@ -138,7 +231,27 @@ impl Reactors {
 
     /// Returns whether flow control forbids reading a connection.
     pub fn is_paused(&self, front: usize, slot: u32) -> bool {
-        self.is_open(front, slot) && self.all[front].front.is_paused(slot)
+        let Reactor { front, outputs, .. } = &self.all[front];
+        let is_full = self.strain.as_ref().is_some_and(|strain| strain.is_socket_full(slot));
+        let output = outputs.by_slot.get(slot as usize).filter(|_| is_full);
+        front.is_open(slot) && !front.may_read(slot, output.map_or(0, Output::pending_bytes))
+    }
+
+    /// Takes the inputs of a front for the core.
+    pub fn take_inputs(&mut self, front: usize) -> Vec<Input> {
+        let Reactor { front, outputs, .. } = &mut self.all[front];
+        let inputs = std::mem::take(front.submissions());
+        for input in inputs.iter().filter(|_| self.strain.is_some()) {
+            if let Input::Touch { session, timeout_ms } = *input {
+                outputs.kept_alive.push(Seen::KeptAlive(session, timeout_ms.unsigned_abs().into()));
+            }
+        }
+        inputs
+    }
+
+    /// Takes a [`Seen::KeptAlive`] for each touch among these inputs.
+    pub fn take_kept_alive(&mut self, front: usize) -> Vec<Seen> {
+        std::mem::take(&mut self.all[front].outputs.kept_alive)
     }
 
     /// Accepts a connection. Returns its slot.
@@ -150,8 +263,8 @@ impl Reactors {
     pub fn hang_up(&mut self, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.closed(slot);
-        reactor.outputs.buffer(slot).clear();
-        std::mem::take(reactor.front.submissions())
+        reactor.outputs.clear(slot);
+        self.take_inputs(front)
     }
 
     /// Reads a frame. Also returns inputs for the core.
@@ -165,17 +278,17 @@ impl Reactors {
     ) -> (Flow, Vec<Input>) {
         self.begin_turn(now, tree, front);
         let reactor = &mut self.all[front];
-        let mut out = std::mem::take(reactor.outputs.buffer(slot));
-        let flow = reactor.front.frame(now, tree, slot, bytes, &mut out);
-        *reactor.outputs.buffer(slot) = out;
-        (flow, std::mem::take(reactor.front.submissions()))
+        let out = reactor.outputs.out(slot);
+        let flow = reactor.front.frame_with_gaps(now, tree, slot, (bytes, now.mono_ms), out);
+        reactor.outputs.splice(slot, reactor.front.gaps());
+        (flow, self.take_inputs(front))
     }
 
     /// Notes that bytes have come in on a connection that is not read. Returns inputs for the core.
     pub fn heard(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.heard(now, slot);
-        std::mem::take(reactor.front.submissions())
+        self.take_inputs(front)
     }
 
     /// Returns whether the connection's requests are served.
@@ -191,7 +304,7 @@ impl Reactors {
     /// Handles the inbox of a front. Returns inputs for the core.
     pub fn drain(&mut self, now: Now, tree: &Tree, front: usize) -> Vec<Input> {
         self.begin_turn(now, tree, front);
-        std::mem::take(self.all[front].front.submissions())
+        self.take_inputs(front)
     }
 
     /// Makes the reactors obey the lease of their member.
@@ -214,14 +327,16 @@ impl Reactors {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_seen(&mut self, front: usize) -> Vec<Seen> {
-        let Reactor { front, outputs, .. } = &mut self.all[front];
-        let mut seen = Vec::new();
-        for (slot, buffer) in outputs.buffers.iter_mut().enumerate() {
-            if !buffer.is_empty() && !front.is_held(slot as u32) {
-                seen.push(Seen::Bytes(slot as u32, std::mem::take(buffer)));
-            }
+    pub fn take_seen(&mut self, now: Now, front: usize) -> Vec<Seen> {
+        let reactor = &mut self.all[front];
+        let mut seen = std::mem::take(&mut reactor.outputs.kept_alive);
+        reactor.send(now, self.strain.as_ref(), &mut seen);
+        if let Some(strain) = &self.strain
+            && reactor.front.flow().next_review_ms() <= now.mono_ms
+        {
+            reactor.review(now, strain, &mut seen);
         }
+        let outputs = &mut reactor.outputs;
         seen.extend(outputs.resumes.drain(..).map(Seen::Resume));
         seen.extend(outputs.closes.drain(..).map(Seen::Close));
         seen
@@ -249,8 +364,11 @@ impl Reactors {
         }
         let fronts: Vec<&Front> = self.all.iter().map(|reactor| &reactor.front).collect();
         let state = reload::export(now, tree, core, &fronts, |id, connection| {
-            let buffers = &self.all[usize::from(id.front)].outputs.buffers;
-            connection.unsent = buffers.get(id.slot as usize).cloned().unwrap_or_default();
+            if let Some(output) =
+                self.all[usize::from(id.front)].outputs.by_slot.get(id.slot as usize)
+            {
+                output.copy_to(&mut connection.unsent);
+            }
             connection.extra = [&[id.front as u8][..], &id.slot.to_be_bytes()].concat();
             true
         });
@@ -270,10 +388,7 @@ impl Reactors {
         let ids = reload::adopt(now, tree, core, &mut fronts, state, tail);
         for (id, connection) in ids.iter().zip(&state.connections) {
             if let Some(id) = id {
-                self.all[usize::from(id.front)]
-                    .outputs
-                    .buffer(id.slot)
-                    .clone_from(&connection.unsent);
+                self.all[usize::from(id.front)].outputs.out(id.slot).clone_from(&connection.unsent);
             }
         }
         ids

@@ -415,7 +415,7 @@ impl Standalone {
             self.oracle.event(event);
         }
         for front in 0..DEFAULT_FRONTS {
-            for seen in self.process.as_mut().expect("started").take_seen(front) {
+            for seen in self.process.as_mut().expect("started").take_seen(self.now, front) {
                 match seen {
                     Seen::Bytes(slot, bytes) => {
                         if let Some(index) = self.client_at(front, slot) {
@@ -425,6 +425,7 @@ impl Standalone {
                             self.let_go(index);
                         }
                     }
+                    Seen::Evicted(..) | Seen::KeptAlive(..) => unreachable!("there is no strain"),
                     Seen::Resume(slot) => {
                         if let Some(index) = self.client_at(front, slot) {
                             self.clients[index].readable = true;

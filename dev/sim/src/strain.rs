@@ -1,10 +1,10 @@
-//! Puts the flow control of a simulated process under load: memory pressure, rate limits and short
-//! time slices, on any number of reactors.
+//! Puts the flow control of a simulated process under load: a tiny memory budget, full sockets, rate
+//! limits and short time slices, on any number of reactors.
 //!
 //! All decisions come from a random stream of their own, so other runs are not affected.
 
 use crate::random::Random;
-use oxkeeper_replica::flow::Pressure;
+use oxkeeper_replica::flow::Budget;
 use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
@@ -35,7 +35,10 @@ pub struct Strain {
     random: Random,
     pub fronts: usize,
     pub limits: Arc<Limits>,
-    pub pressure: Pressure,
+    /// The pending output of clients that are not simulated.
+    pub ballast_bytes: usize,
+    /// One bit for each slot whose socket is full.
+    full_sockets: u64,
     is_over: bool,
 }
 
@@ -43,11 +46,14 @@ impl Strain {
     pub fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let fronts = if random.one_in(50) { 64 } else { [1, 1, 3, 8][random.below(4) as usize] };
+        let mut limits = Limits::default();
+        limits.unsent = Budget::miniature(18 + random.below(4) as u32);
         let mut strain = Self {
             random,
             fronts,
-            limits: Arc::default(),
-            pressure: Pressure::Low,
+            limits: Arc::new(limits),
+            ballast_bytes: 0,
+            full_sockets: 0,
             is_over: false,
         };
         strain.change();
@@ -67,16 +73,21 @@ impl Strain {
         !self.is_over && self.random.one_in(4)
     }
 
+    /// Returns whether a socket refuses output.
+    pub fn is_socket_full(&self, slot: u32) -> bool {
+        self.full_sockets.rotate_right(slot) & 1 == 1
+    }
+
     /// Lifts all limits permanently.
     pub fn end(&mut self) {
-        (self.is_over, self.pressure) = (true, Pressure::Low);
+        (self.is_over, self.ballast_bytes, self.full_sockets) = (true, 0, 0);
         self.limits.rates.replace(&[]);
     }
 
     fn change(&mut self) {
         let random = &mut self.random;
-        self.pressure =
-            [Pressure::Low, Pressure::Over, Pressure::FarOver][random.below(3) as usize];
+        self.ballast_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize * 2 / 3;
+        self.full_sockets = random.bits() & random.bits();
         let subject = if random.one_in(2) {
             Subject::Path("/".to_owned())
         } else {

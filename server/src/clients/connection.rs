@@ -70,8 +70,6 @@ pub struct Connection {
     pub is_blocked: bool,
     /// The peer has closed its side. Reading goes on until it returns the end.
     pub is_closed_by_peer: bool,
-    /// The front has paused reading.
-    pub is_paused: bool,
     /// The connection is in the reactor's list of those to read.
     pub is_listed: bool,
     /// It has used up its last slice, and is read after the others.
@@ -102,7 +100,6 @@ impl Connection {
             is_readable: true,
             is_blocked: false,
             is_closed_by_peer: false,
-            is_paused: false,
             is_listed: false,
             is_heavy: false,
             has_final_deadline: false,

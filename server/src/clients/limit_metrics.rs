@@ -27,20 +27,20 @@ pub fn families(limits: &Limits) -> Vec<Family> {
         family(
             "oxkeeper_unsent_bytes",
             "gauge",
-            "Memory of the replies, parked reads and events that wait for clients.",
+            "Memory that only unsent replies and events keep alive.",
             plain(limits.unsent.used_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_limit_bytes",
             "gauge",
             "The budget for oxkeeper_unsent_bytes.",
-            plain(limits.unsent.most_bytes() as f64),
+            plain(limits.unsent.max_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_closed_connections_total",
             "counter",
             "Connections that were closed for not keeping up while the budget was exceeded.",
-            plain(limits.unsent.closed.load(Relaxed) as f64),
+            plain(limits.unsent.evictions() as f64),
         ),
         family(
             "oxkeeper_rate_limits_outdated",

@@ -15,7 +15,6 @@ mod reading;
 mod ready;
 mod recording;
 mod reloading;
-mod reviewing;
 mod sending;
 mod standing_in;
 mod stopwatch;
@@ -47,7 +46,6 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, LogGate, Outlets, Sizes};
 use oxkeeper_replica::request::Now;
 use ready::Ready;
-use reviewing::Reviews;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::mem::take;
@@ -115,7 +113,6 @@ pub struct Reactor {
     connections: Vec<Option<Box<Connection>>>,
     outputs: Outputs,
     ready: Ready,
-    reviews: Reviews,
     stopwatch: Stopwatch,
     /// The connections that have submitted writes in this turn, each with the size of its writes.
     writers: Vec<(u32, u64)>,
@@ -162,7 +159,6 @@ impl Reactor {
             queues: queues.clone(),
             recorder: services.metrics.recorder(),
             dispatcher: dispatcher.clone(),
-            reviews: Reviews::new(services.config.clients.min_session_timeout_ms.into()),
             services,
             index,
             registry,
@@ -172,7 +168,7 @@ impl Reactor {
             next_reactor: 0,
             helpers,
             connections: Vec::new(),
-            outputs: Outputs::new(dispatcher.reactors[index].limits.clone()),
+            outputs: Outputs::new(&dispatcher.reactors[index].limits.unsent),
             ready: Ready::default(),
             stopwatch: Stopwatch::default(),
             writers: Vec::new(),
@@ -199,7 +195,7 @@ impl Reactor {
         }
         self.wakes_by_ms = earlier(
             earlier(self.deadlines.next_ms(), self.front_timer_ms),
-            earlier(self.ports.next_timer_ms(), self.reviews.next_ms),
+            self.ports.next_timer_ms(),
         );
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
@@ -218,7 +214,7 @@ impl Reactor {
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
             self.delayed_ms = now.mono_ms;
         }
-        self.outputs.balance(front);
+        front.balance(&mut self.outputs.ledger);
         front.follow_rates(&mut self.outputs);
         let mut count = 0;
         for event in events {
@@ -247,7 +243,9 @@ impl Reactor {
         self.read_ready(now, front, tree);
         self.submit(now, front);
         self.send_outputs(now, front);
-        self.review_if_due(now, front);
+        if front.flow().next_review_ms() <= now.mono_ms {
+            self.review(now, front);
+        }
         if !self.outputs.queue.is_empty() {
             self.send_queued(now, front);
         }
@@ -258,7 +256,7 @@ impl Reactor {
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
-        self.outputs.balance(front);
+        front.balance(&mut self.outputs.ledger);
         self.front_timer_ms = front.next_timer_ms();
         self.record(now, front);
     }
@@ -279,8 +277,9 @@ impl Reactor {
             self.ready.list(connection, slot);
             let arrival = &mut self.ready.arrivals[slot as usize];
             arrival.event_ms = arrival.event_ms.min(now.mono_ms);
-            if connection.is_paused || self.outputs.is_full(slot) || front.is_paused(slot) {
-                hear_unread(now, front, slot, connection);
+            let is_unread = !front.may_read(slot, self.outputs.pending_bytes(slot));
+            if is_unread && may_have_pings(now, front, slot, connection) {
+                front.heard(now, slot);
             }
         }
         if event.is_writable() && connection.is_blocked {
@@ -305,7 +304,6 @@ impl Reactor {
     fn resume(&mut self) {
         for slot in self.outputs.resumes.drain(..) {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
-                connection.is_paused = false;
                 connection.is_readable = true;
                 self.ready.list(connection, slot);
             }
@@ -439,11 +437,13 @@ impl Reactor {
     }
 }
 
-/// Keeps the session of a connection alive that this server does not read: its unread bytes may be
-/// pings. A client that has closed its side sends none.
-fn hear_unread(now: Now, front: &mut Front, slot: u32, connection: &mut Connection) {
-    if !connection.is_closed_by_peer && connection.phase.reads_requests() && front.is_open(slot) {
+/// Returns whether the unread bytes of a connection may be pings, and counts it as active if so. A
+/// client that has closed its side sends none.
+fn may_have_pings(now: Now, front: &Front, slot: u32, connection: &mut Connection) -> bool {
+    let is_open =
+        !connection.is_closed_by_peer && connection.phase.reads_requests() && front.is_open(slot);
+    if is_open {
         connection.times.active_ms = now.mono_ms;
-        front.heard(now, slot);
     }
+    is_open
 }

@@ -52,6 +52,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         },
         ensemble,
         longest_turn_ms: longest_turn_ms(dispatcher),
+        over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),
         write_waits_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),

@@ -38,10 +38,10 @@ options! {
         status: Supported(Set(|c, v| c.clients.reactors = Some(v.u32() as usize))),
     }
 
-    /// The memory for replies, parked reads and events that clients have not received yet, for all
-    /// connections together. Above it long replies wait, and connections that do not keep up are
-    /// closed. Defaults to 64 MiB, or to an eighth of the container's memory if that is less.
-    /// (Oxkeeper only.)
+    /// The budget for the memory that only unsent replies and events keep alive, for all
+    /// connections together. Above it long replies wait and stalled connections are closed; at
+    /// twice the budget the heaviest are closed at once. Defaults to 64 MiB, or to an eighth of the
+    /// container's memory if that is less. (Oxkeeper only.)
     "oxkeeper.maxUnsentBytes" => {
         place: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
         status: Supported(Set(|c, v| {

@@ -116,6 +116,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     let headroom = past.trends.headroom(now.mono_ms, &facts.usages);
     drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
     drafts.extend(reactors(facts));
+    drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
     drafts.extend(clock(facts));
     for concern in certificates::judge(&facts.certificates, now.wall_ms) {
@@ -383,6 +384,20 @@ fn reactors(facts: &Facts) -> Option<Draft> {
     Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
 }
 
+fn output_backlog(facts: &Facts) -> Option<Draft> {
+    /// A shorter overrun is a burst that clients absorb.
+    const SUSTAINED_MS: u64 = 3_000;
+    let since_ms =
+        facts.over_budget_since_ms.filter(|ms| facts.now.mono_ms >= ms + SUSTAINED_MS)?;
+    let draft = Draft::new(
+        Kind::OutputBacklog,
+        Severity::Warning,
+        "unsent replies and events exceed the memory budget, so slow clients may be disconnected",
+        "find them with `oxkeeper cli top -s unsent`, or raise oxkeeper.maxUnsentBytes",
+    );
+    Some(draft.since(since_ms))
+}
+
 fn disk(facts: &Facts) -> Vec<Draft> {
     let mut drafts = Vec::new();
     if let Some(since_ms) = facts.disk_full_since_ms {
@@ -571,6 +586,7 @@ mod tests {
             },
             ensemble: None,
             longest_turn_ms: 0,
+            over_budget_since_ms: None,
             disk_full_since_ms: None,
             write_waits_since_ms: None,
             usages: Vec::new(),
@@ -683,6 +699,11 @@ mod tests {
         };
         let cases: [(Facts, Option<(Kind, Severity)>); 16] = [
             (Facts { longest_turn_ms: 3_000, ..alone() }, None),
+            (Facts { over_budget_since_ms: Some(seconds_ago(2)), ..alone() }, None),
+            (
+                Facts { over_budget_since_ms: Some(seconds_ago(3)), ..alone() },
+                Some((Kind::OutputBacklog, Severity::Warning)),
+            ),
             (
                 Facts { longest_turn_ms: 3_001, ..alone() },
                 Some((Kind::ReactorStalled, Severity::Warning)),

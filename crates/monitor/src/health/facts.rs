@@ -28,6 +28,8 @@ pub struct Facts {
     pub ensemble: Option<EnsembleFacts>,
     /// How long the reactor that is furthest behind has been in its present turn.
     pub longest_turn_ms: u64,
+    /// Since when pending output has exceeded its memory budget.
+    pub over_budget_since_ms: Option<u64>,
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
     /// Since when a write has waited while none was committed here.

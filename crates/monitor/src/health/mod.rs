@@ -69,6 +69,7 @@ kinds! {
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
+    OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
     SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate or revocation list is near its end or not valid, or its file cannot be used.";

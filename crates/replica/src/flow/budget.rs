@@ -1,13 +1,18 @@
-//! The budget for the unsent replies, parked reads and events of all connections. Reactors report
-//! what they hold, and act on the [`Pressure`] that results.
+//! The server's memory budget for pending output (`oxkeeper.maxUnsentBytes`), which all fronts
+//! share. It counts the memory that would be freed if all output were sent.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use oxkeeper_proto::collections::{HashMap, Seeded};
+use oxkeeper_tree::shared::{Account, Shared, SharedCache};
+use std::hash::BuildHasher as _;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 
 const DEFAULT_BYTES: usize = 64 << 20;
-/// The smallest budget that is chosen for a container.
-const LEAST_DEFAULT_BYTES: usize = 4 << 20;
-/// The default is at most one of so many parts of a container's memory.
-const PARTS_OF_CONTAINER: u64 = 8;
+/// In a container the default is at most this fraction of the memory, with this minimum.
+const CONTAINER_FRACTION: u64 = 8;
+const MIN_DEFAULT_BYTES: usize = 4 << 20;
+/// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
+const MAX_DIP_MS: u64 = 2000;
 
 /// How much of the budget is used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,32 +24,31 @@ pub enum Pressure {
     Raised,
     /// Up to all of it.
     High,
-    /// More than the budget. Long replies wait, and connections that do not keep up are closed.
+    /// More than the budget. Very long replies wait, and stalled connections are closed in time.
     Over,
-    /// More than one and a half times the budget. They are closed without a time of grace.
+    /// More than one and a half times the budget. Long replies wait.
     FarOver,
+    /// More than twice the budget. The connections that retain most are closed without waiting.
+    Ceiling,
 }
 
-impl Pressure {
-    /// Returns the number of unsent bytes above which a connection is not read. It falls as the
-    /// pressure rises, so the heaviest connections are paused first.
-    pub fn allowance_bytes(self) -> usize {
-        match self {
-            Self::Low | Self::Raised => 1 << 20,
-            Self::High => 64 << 10,
-            Self::Over | Self::FarOver => 4 << 10,
-        }
-    }
-}
-
-/// The budget. It has cache lines of its own, since each turn of each reactor reads it.
+/// The budget.
 #[derive(Debug)]
-#[repr(align(128))]
 pub struct Budget {
-    most_bytes: usize,
-    used_bytes: AtomicUsize,
-    /// Number of connections that were closed to keep it.
-    pub closed: AtomicU64,
+    max_bytes: usize,
+    /// See [`Self::miniature`].
+    shift: u32,
+    pub(super) account: Arc<Account>,
+    /// Pending runs of events, by the hash of their content.
+    interned: Mutex<HashMap<u64, SharedCache>>,
+    /// Number of connections whose output waits, as of each front's last review.
+    pub(super) stalled: AtomicUsize,
+    /// Size of all requests that rate limits delay, and the number of their connections.
+    pub(super) delayed_bytes: AtomicUsize,
+    pub(super) delay_queues: AtomicUsize,
+    pub(super) evictions: AtomicU64,
+    /// The first and the last time of the latest overrun.
+    overrun_ms: Mutex<Option<(u64, u64)>>,
 }
 
 impl Default for Budget {
@@ -55,43 +59,111 @@ impl Default for Budget {
 
 impl Budget {
     /// Creates a budget of this size.
-    pub fn new(most_bytes: usize) -> Self {
-        Self { most_bytes, used_bytes: AtomicUsize::new(0), closed: AtomicU64::new(0) }
+    pub fn new(max_bytes: usize) -> Self {
+        Self {
+            max_bytes,
+            shift: 0,
+            // Without the cap, a single reply above the ceiling could never be delivered.
+            account: Arc::new(Account::new(max_bytes / 2)),
+            interned: Mutex::default(),
+            stalled: 0.into(),
+            delayed_bytes: 0.into(),
+            delay_queues: 0.into(),
+            evictions: 0.into(),
+            overrun_ms: Mutex::default(),
+        }
+    }
+
+    /// Creates the default budget with all sizes divided by `2^shift`, so that the short messages
+    /// of a simulation reach its limits.
+    pub fn miniature(shift: u32) -> Self {
+        Self { shift, ..Self::new(DEFAULT_BYTES >> shift) }
     }
 
     /// Returns the size of the budget if none is configured.
     pub fn default_bytes(container_bytes: Option<u64>) -> usize {
-        let part = container_bytes.map_or(u64::MAX, |bytes| bytes / PARTS_OF_CONTAINER);
-        part.clamp(LEAST_DEFAULT_BYTES as u64, DEFAULT_BYTES as u64) as usize
+        let part = container_bytes.map_or(u64::MAX, |bytes| bytes / CONTAINER_FRACTION);
+        part.clamp(MIN_DEFAULT_BYTES as u64, DEFAULT_BYTES as u64) as usize
     }
 
     /// Returns the size of the budget.
-    pub fn most_bytes(&self) -> usize {
-        self.most_bytes
+    pub fn max_bytes(&self) -> usize {
+        self.max_bytes
     }
 
-    /// Returns what the reactors have reported.
-    #[inline]
+    /// Returns the memory that pending output alone keeps alive.
     pub fn used_bytes(&self) -> usize {
-        self.used_bytes.load(Ordering::Relaxed)
+        self.account.bytes()
     }
 
-    /// Replaces what a reactor has reported before.
-    pub fn report(&self, before_bytes: usize, now_bytes: usize) {
-        self.used_bytes.fetch_add(now_bytes.wrapping_sub(before_bytes), Ordering::Relaxed);
+    /// Returns the number of connections that were closed to keep the budget.
+    pub fn evictions(&self) -> u64 {
+        self.evictions.load(Relaxed)
     }
 
     /// Returns how much of the budget is used.
     #[inline]
     pub fn pressure(&self) -> Pressure {
-        let most = self.most_bytes;
-        match self.used_bytes() {
-            used if used <= most / 8 => Pressure::Low,
-            used if used <= most / 2 => Pressure::Raised,
-            used if used <= most => Pressure::High,
-            used if used - most <= most / 2 => Pressure::Over,
-            _ => Pressure::FarOver,
+        let max = self.max_bytes;
+        match self.account.capped_bytes() {
+            used if used <= max / 8 => Pressure::Low,
+            used if used <= max / 2 => Pressure::Raised,
+            used if used <= max => Pressure::High,
+            used if used - max <= max / 2 => Pressure::Over,
+            used if used - max <= max => Pressure::FarOver,
+            _ => Pressure::Ceiling,
         }
+    }
+
+    /// Returns since when the budget has been exceeded, if it still is.
+    pub fn exceeded_since_ms(&self, now_ms: u64) -> Option<u64> {
+        let (first_ms, last_ms) =
+            (*self.overrun_ms.lock().unwrap_or_else(PoisonError::into_inner))?;
+        (now_ms < last_ms + MAX_DIP_MS).then_some(first_ms)
+    }
+
+    pub(super) fn note_exceeded(&self, now_ms: u64) {
+        let first_ms = self.exceeded_since_ms(now_ms).unwrap_or(now_ms);
+        *self.overrun_ms.lock().unwrap_or_else(PoisonError::into_inner) = Some((first_ms, now_ms));
+    }
+
+    pub(super) fn scaled(&self, bytes: usize) -> usize {
+        bytes >> self.shift
+    }
+
+    /// Returns the pending bytes above which a connection is not read. The limit falls as the
+    /// pressure rises, so the heaviest connections are paused first.
+    pub(super) fn allowance_bytes(&self, pressure: Pressure) -> usize {
+        self.scaled(match pressure {
+            Pressure::Low | Pressure::Raised => 1 << 20,
+            Pressure::High => 64 << 10,
+            Pressure::Over | Pressure::FarOver | Pressure::Ceiling => 4 << 10,
+        })
+    }
+
+    /// Returns the length above which a reply waits for memory.
+    pub(super) fn max_reply_bytes(&self, pressure: Pressure) -> Option<usize> {
+        match pressure {
+            Pressure::Low | Pressure::Raised | Pressure::High => None,
+            Pressure::Over => Some(self.scaled(1 << 20)),
+            Pressure::FarOver | Pressure::Ceiling => Some(self.scaled(256 << 10)),
+        }
+    }
+
+    /// Returns a copy of `bytes`, which all connections with the same pending bytes share.
+    pub(crate) fn intern(&self, bytes: &[u8]) -> Shared {
+        let hash = Seeded::default().hash_one(bytes);
+        let mut interned = self.interned.lock().unwrap_or_else(PoisonError::into_inner);
+        if interned.len() == interned.capacity() {
+            interned.retain(|_, cache| !cache.is_empty());
+            // Room for as many again, so that sweeping takes constant time per call.
+            let count = interned.len();
+            interned.shrink_to(2 * count);
+            interned.reserve(count.max(16));
+        }
+        let shared = interned.entry(hash).or_default().get_or_insert_with(|| bytes.to_vec());
+        drop(interned);
+        if *shared == *bytes { shared } else { Shared::new(bytes.to_vec()) }
     }
 }
 
@@ -103,5 +175,23 @@ mod tests {
     fn the_default_is_smaller_in_a_small_container() {
         let of = |mebibytes: Option<u64>| Budget::default_bytes(mebibytes.map(|n| n << 20)) >> 20;
         assert_eq!([None, Some(4096), Some(256), Some(16)].map(of), [64, 64, 32, 4]);
+    }
+
+    #[test]
+    fn an_overrun_lasts_over_short_dips() {
+        let budget = Budget::default();
+        [100, 1500, 3000].into_iter().for_each(|ms| budget.note_exceeded(ms));
+        assert_eq!([4000, 5000].map(|ms| budget.exceeded_since_ms(ms)), [Some(100), None]);
+        budget.note_exceeded(6000);
+        assert_eq!(budget.exceeded_since_ms(6000), Some(6000));
+    }
+
+    #[test]
+    fn interned_bytes_are_found_while_they_are_held_and_then_forgotten() {
+        let budget = Budget::default();
+        let held = budget.intern(b"held");
+        (0..10_000_u32).for_each(|number| drop(budget.intern(&number.to_be_bytes())));
+        assert_eq!(budget.intern(b"held").as_ptr(), held.as_ptr());
+        assert!(budget.interned.lock().unwrap().len() < 100);
     }
 }

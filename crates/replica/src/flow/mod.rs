@@ -6,26 +6,38 @@
 //! |---|---|
 //! | `pipeline` | the unanswered requests of a connection, and their limits |
 //! | `throttle` | requests that a rate limit delays |
-//! | `budget` | the server's memory budget for pending output |
+//! | `liveness` | whether a throttled client is still alive |
+//! | `output` | the pending output of a connection |
+//! | `budget` | the server's memory budget for that output |
+//! | `review` | the periodic look at waiting connections |
+//! | `eviction` | which of them are closed over the budget |
 //! | `pace` | time slices |
 //! | `forecast` | the cost of a request before it runs |
 
 mod budget;
+mod eviction;
 pub(crate) mod forecast;
+mod liveness;
+mod output;
 pub(crate) mod pace;
 mod pipeline;
+mod review;
 mod throttle;
 
 pub use budget::{Budget, Pressure};
+pub use eviction::Eviction;
+pub use output::{Ledger, Output, Retained, Sent};
 pub use pace::SLICE_US;
 pub(crate) use pipeline::Pipeline;
+pub use review::{Action, SendAttempt};
 pub(crate) use throttle::{Client, Delayed};
 
-use crate::frame::SHARED_FROM_BYTES;
 use crate::limits::{Limits, Load};
 use crate::request::Parked;
+use eviction::Stall;
 use oxkeeper_proto::{OpCode, ReadKind, SessionId};
 use oxkeeper_tree::Tree;
+use review::Reviews;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -49,6 +61,8 @@ pub enum Wait {
     RateLimit,
     /// For room in the memory budget.
     Memory,
+    /// For the client to read earlier output.
+    Output,
     /// For a step of SASL authentication on another thread.
     Authentication,
     /// For the renewal of the server's lease.
@@ -67,6 +81,10 @@ struct Lane {
     is_paused: bool,
     is_authenticating: bool,
     is_held: bool,
+    /// From the first time that output has to wait, until all is sent.
+    stall: Option<Box<Stall>>,
+    /// Whether the slot is in [`Reviews`]. That outlives a connection.
+    is_reviewed: bool,
 }
 
 /// Flow control for the connections of one front, which it knows by their slots.
@@ -85,7 +103,9 @@ pub struct FlowControl {
     /// The sum of [`Pipeline::reserved_bytes`].
     reserved_bytes: usize,
     pressure: Pressure,
+    allowance_bytes: usize,
     throttle: Throttle,
+    reviews: Reviews,
     /// Before a reload, no deferred request is started.
     is_quiescing: bool,
     /// Calls that [`Self::assert_invariants`] skips.
@@ -98,8 +118,12 @@ impl FlowControl {
         limits: Arc<Limits>,
         in_flight: Arc<AtomicUsize>,
         max_in_flight: usize,
+        min_timeout_ms: u64,
     ) -> Self {
         Self {
+            allowance_bytes: limits.unsent.allowance_bytes(Pressure::Low),
+            throttle: Throttle::new(limits.clone()),
+            reviews: Reviews::new(min_timeout_ms),
             limits,
             in_flight,
             max_in_flight,
@@ -109,7 +133,6 @@ impl FlowControl {
             timers: BinaryHeap::new(),
             reserved_bytes: 0,
             pressure: Pressure::Low,
-            throttle: Throttle::default(),
             is_quiescing: false,
             skipped_checks: 0,
         }
@@ -124,7 +147,11 @@ impl FlowControl {
 
     pub(crate) fn close(&mut self, slot: u32) {
         let lane = &mut self.lanes[slot as usize];
-        let next = Lane { generation: lane.generation.wrapping_add(1), ..Lane::default() };
+        let next = Lane {
+            generation: lane.generation.wrapping_add(1),
+            is_reviewed: lane.is_reviewed,
+            ..Lane::default()
+        };
         let Lane { pipeline, delayed, .. } = std::mem::replace(lane, next);
         self.reserved_bytes -= pipeline.reserved_bytes();
         pipeline.into_loads().for_each(|load| self.limits.release(load));
@@ -133,12 +160,14 @@ impl FlowControl {
         }
     }
 
-    /// Returns why a connection must not be read.
+    /// Returns why a connection with this much pending output must not be read.
     #[inline]
-    pub fn read_wait(&self, slot: u32) -> Option<Wait> {
+    pub fn read_wait(&self, slot: u32, pending_bytes: usize) -> Option<Wait> {
         let lane = &self.lanes[slot as usize];
         if lane.is_paused {
             Some(lane.pipeline.wait())
+        } else if !self.has_room(pending_bytes) {
+            Some(Wait::Output)
         } else if lane.is_authenticating {
             Some(Wait::Authentication)
         } else {
@@ -159,6 +188,7 @@ impl FlowControl {
 
     pub(crate) fn set_authenticating(&mut self, slot: u32, is_on: bool) {
         self.lanes[slot as usize].is_authenticating = is_on;
+        self.reviews.add(slot, &mut self.lanes[slot as usize]);
     }
 
     /// Returns the number of a connection's requests that were read and not answered.
@@ -173,14 +203,10 @@ impl FlowControl {
         self.pressure
     }
 
-    pub(crate) fn set_pressure(&mut self, pressure: Pressure) {
-        self.pressure = pressure;
-    }
-
-    /// Returns the expected size of the replies to parked reads.
+    /// Returns whether a connection with this much pending output may get more replies.
     #[inline]
-    pub fn reserved_bytes(&self) -> usize {
-        self.reserved_bytes
+    pub fn has_room(&self, pending_bytes: usize) -> bool {
+        pending_bytes <= self.allowance_bytes
     }
 
     #[inline]
@@ -233,6 +259,9 @@ impl FlowControl {
             self.lanes.iter().filter(sleeps).count() <= self.timers.len(),
             "a timer is missing"
         );
+        let is_forgotten =
+            |lane: &Lane| (lane.is_paused || lane.stall.is_some()) && !lane.is_reviewed;
+        assert!(!self.lanes.iter().any(is_forgotten), "a waiting connection is not reviewed");
         let size: usize = (0..self.lanes.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
         self.skipped_checks = size / 32;
     }
@@ -264,6 +293,7 @@ impl FlowControl {
     pub(crate) fn pause(&mut self, slot: u32) {
         if !std::mem::replace(&mut self.lanes[slot as usize].is_paused, true) {
             self.paused.push(slot);
+            self.reviews.add(slot, &mut self.lanes[slot as usize]);
         }
     }
 
@@ -356,10 +386,12 @@ impl FlowControl {
         body: &[u8],
     ) -> bool {
         let op = OpCode::from(op);
+        let Some(max_bytes) = self.limits.unsent.max_reply_bytes(self.pressure) else {
+            return false;
+        };
         // Data is shared with the tree, and a client needs its watches back at once.
-        self.pressure >= Pressure::Over
-            && !matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
-            && forecast::reply_bytes(tree, session, op, body) >= SHARED_FROM_BYTES
+        !matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
+            && forecast::reply_bytes(tree, session, op, body) > max_bytes
     }
 
     /// Takes the first parked read and what it has waited for, unless it has to wait for memory.
@@ -370,8 +402,7 @@ impl FlowControl {
         client: Client<'_>,
     ) -> Option<(Parked, Wait)> {
         let read = self.pipeline(client.slot).parked().front()?;
-        let may_wait =
-            now_ms < read.received_ms + client.max_wait_ms() || self.pressure == Pressure::FarOver;
+        let may_wait = now_ms < read.received_ms + client.max_wait_ms();
         let waits = may_wait && self.lacks_memory(tree, client.session, read.op, &read.body);
         let pipeline = &mut self.lanes[client.slot as usize].pipeline;
         if !waits {
@@ -401,7 +432,7 @@ impl FlowControl {
     /// Adopts changed rules, and calls `wake` for each connection with delayed requests.
     #[inline]
     pub(crate) fn follow_rates(&mut self, mut wake: impl FnMut(u32)) {
-        if !self.throttle.follow(&self.limits.rates) {
+        if !self.throttle.follow() {
             return;
         }
         for (lane, slot) in self.lanes.iter_mut().zip(0..) {
@@ -447,9 +478,10 @@ impl FlowControl {
     }
 
     /// Queues a request that has just been read.
-    pub(crate) fn delay(&mut self, slot: u32, request: Delayed) {
+    pub(crate) fn delay(&mut self, now_ms: u64, slot: u32, request: Delayed) {
         let queue = self.lanes[slot as usize].delayed.get_or_insert_default();
-        self.throttle.push_back(queue, request);
+        self.throttle.push_back(queue, now_ms, request);
+        self.reviews.add(slot, &mut self.lanes[slot as usize]);
     }
 
     /// Takes the first delayed request if it is due, and returns whether it has its tokens.
@@ -490,6 +522,8 @@ impl FlowControl {
             is_paused: _,
             is_authenticating: _,
             is_held: _,
+            stall: _,
+            is_reviewed: _,
         } = &self.lanes[slot as usize];
         let delayed = delayed.iter().flat_map(|queue| queue.frames());
         (pipeline.parked().iter(), delayed.map(|request| &*request.frame))

@@ -4,18 +4,22 @@
 //! pings arrive. A client that stops pinging expires although it has requests left.
 
 use super::forecast;
-use crate::limits::rates::{Rates, RuleSet, Subject, Usage};
+use super::liveness::Liveness;
+use crate::limits::Limits;
+use crate::limits::rates::{RuleSet, Subject, Usage};
 use core::net::IpAddr;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-/// A connection with more delayed bytes is not read.
-const READ_AHEAD_BYTES: usize = 1 << 20;
-/// While all connections of a front have more, each is read ahead by [`LEAST_READ_AHEAD_BYTES`].
-const FRONT_READ_AHEAD_BYTES: usize = 8 << 20;
-const LEAST_READ_AHEAD_BYTES: usize = 4 << 10;
+/// The pool for the delayed requests of all connections is half as large as the budget for output,
+/// with this minimum.
+const MIN_POOL_BYTES: usize = 8 << 20;
+/// Every connection is read ahead this far.
+const MIN_READ_AHEAD_BYTES: usize = 4 << 10;
 /// Memory of a delayed frame besides its bytes.
 const ENTRY_BYTES: usize = 48;
 /// Bytes that count for the header and the Stat of each reply.
@@ -64,6 +68,7 @@ pub(super) struct DelayQueue {
     due_ms: Option<u64>,
     /// Whether a timer is set for that time.
     sleeps: bool,
+    pub liveness: Liveness,
 }
 
 impl DelayQueue {
@@ -94,6 +99,7 @@ impl DelayQueue {
 /// A front's copy of the rules, and the sum of its queues.
 #[derive(Default)]
 pub(super) struct Throttle {
+    limits: Arc<Limits>,
     is_active: bool,
     version: u64,
     all: RuleSet,
@@ -105,6 +111,10 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
+    pub fn new(limits: Arc<Limits>) -> Self {
+        Self { limits, ..Self::default() }
+    }
+
     #[inline]
     pub fn is_active(&self) -> bool {
         self.is_active
@@ -112,7 +122,8 @@ impl Throttle {
 
     /// Adopts the current rules. Returns whether they have changed.
     #[inline]
-    pub fn follow(&mut self, rates: &Rates) -> bool {
+    pub fn follow(&mut self) -> bool {
+        let rates = &self.limits.rates;
         // The version first: a change in between is then adopted again in the next turn.
         let version = rates.version();
         if version == self.version {
@@ -127,13 +138,24 @@ impl Throttle {
 
     /// Returns whether the connection must not be read further ahead.
     pub fn is_full(&self, queue: &DelayQueue) -> bool {
-        let is_tight = self.delayed_bytes > FRONT_READ_AHEAD_BYTES;
-        queue.bytes > if is_tight { LEAST_READ_AHEAD_BYTES } else { READ_AHEAD_BYTES }
+        let budget = &self.limits.unsent;
+        if queue.bytes <= budget.scaled(MIN_READ_AHEAD_BYTES) {
+            return false;
+        }
+        let pool_bytes = (budget.max_bytes() / 2).max(budget.scaled(MIN_POOL_BYTES));
+        // A few connections can use up the pool. The others may then overdraw it by a fair share,
+        // which shrinks quickly, so that the sum stays bounded.
+        let share_bytes = pool_bytes / budget.delay_queues.load(Relaxed).max(1);
+        let overdrafts = (budget.delayed_bytes.load(Relaxed) / pool_bytes).checked_sub(1);
+        overdrafts.is_some_and(|count| queue.bytes >= share_bytes >> (3 * count).min(31))
     }
 
-    pub fn push_back(&mut self, queue: &mut DelayQueue, request: Delayed) {
+    pub fn push_back(&mut self, queue: &mut DelayQueue, now_ms: u64, request: Delayed) {
+        queue.liveness.observe(now_ms, false);
+        queue.liveness.received(now_ms, request.frame.len());
         self.resize(queue, queue.bytes + request.bytes());
         queue.frames.push_back(request);
+        queue.liveness.observe(now_ms, self.is_full(queue));
     }
 
     pub fn push_front(&mut self, queue: &mut DelayQueue, request: Delayed) {
@@ -156,6 +178,11 @@ impl Throttle {
     }
 
     fn resize(&mut self, queue: &mut DelayQueue, bytes: usize) {
+        let budget = &self.limits.unsent;
+        budget.delayed_bytes.fetch_add(bytes.wrapping_sub(queue.bytes), Relaxed);
+        budget
+            .delay_queues
+            .fetch_add(usize::from(bytes > 0).wrapping_sub(usize::from(queue.bytes > 0)), Relaxed);
         self.delayed_bytes = self.delayed_bytes + bytes - queue.bytes;
         queue.bytes = bytes;
     }
@@ -194,6 +221,7 @@ impl Throttle {
         let wait_ms = self.usages.drain(..).map(take).max().unwrap_or(0);
         if wait_ms > 0 {
             (queue.due_ms, queue.sleeps) = (Some(now_ms + wait_ms), true);
+            queue.liveness.throttled(now_ms);
         }
         wait_ms
     }

@@ -51,10 +51,11 @@ impl Front {
         let Context { now, tree, slot, arrived_ms, .. } = *context;
         let is_ping = split(frame).is_some_and(|(op, _)| op == OpCode::PING);
         if is_ping || !(self.flow.has_delayed(slot) || self.exceeds_rate(now, tree, slot, frame)) {
+            self.flow.received(now.mono_ms, slot);
             return self.request(context, frame);
         }
         self.touch(now, slot);
-        self.flow.delay(slot, Delayed { frame: frame.into(), arrived_ms });
+        self.flow.delay(now.mono_ms, slot, Delayed { frame: frame.into(), arrived_ms });
         if self.is_paused(slot) { Flow::Pause } else { Flow::Continue }
     }
 
@@ -64,7 +65,7 @@ impl Front {
 
     fn run_delayed(&mut self, now: Now, tree: &Tree, slot: u32, outlets: &mut impl Outlets) {
         while self.has_runnable_delayed(slot)
-            && outlets.has_room(slot)
+            && self.flow.has_room(outlets.pending_bytes(slot))
             && !self.pace.is_over()
             && let Some((request, has_tokens)) = self.flow.next_delayed(now.mono_ms, slot)
         {

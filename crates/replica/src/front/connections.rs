@@ -59,10 +59,6 @@ pub(super) struct Connection {
     pub is_admitted: bool,
     /// The bodies of its submitted requests, if slow requests are logged.
     pub bodies: VecDeque<Bytes>,
-    /// Size of its output after the last attempt to send it.
-    pub unsent_bytes: usize,
-    /// Size of all events that it was sent.
-    pub event_bytes: u64,
     pub established_ms: i64,
     pub stats: ConnectionStats,
 }
@@ -111,8 +107,6 @@ impl Connections {
             request: None,
             is_admitted: false,
             bodies: VecDeque::new(),
-            unsent_bytes: 0,
-            event_bytes: 0,
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };

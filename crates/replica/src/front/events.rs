@@ -1,23 +1,33 @@
 //! Sends events to their watchers.
 //!
 //! Persistent watches let each change of a large multi reach the same many connections. Events with
-//! the same watchers are therefore collected in a run, which is encoded once and, if it is long,
-//! shared by all of them. No connection is in two open runs, and its run ends before anything else
-//! is sent to it, so each client sees its frames in order.
+//! the same watchers are therefore collected in a run, which is encoded once. No connection is in
+//! two open runs, and its run ends before anything else is sent to it, so each client sees its
+//! frames in order.
+//!
+//! Slow watchers of the same znodes have the same backlog, even on different reactors. To store it
+//! once, it is cut into chunks behind certain events, which their hash selects (content-defined
+//! chunking). The chunks then do not depend on how the events were batched, and are interned.
 
 use super::statistics::Sizes;
 use super::{Front, LENGTH_BYTES, Outlets, Stage};
 use crate::frame::{self, SHARED_FROM_BYTES};
-use bytes::Bytes;
 use oxkeeper_auth::Permissions;
-use oxkeeper_proto::collections::HashMap;
+use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::{AclList, EventType, perms};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 /// Runs that are open at a time. A change has events for the node and for its parent.
 const MOST_OPEN: usize = 4;
 /// A run ends at this length, so that a slow client holds little that it has received already.
 const LONGEST_RUN_BYTES: usize = 256 << 10;
+/// The mean and the minimum length of a chunk.
+const CHUNK_BYTES: usize = 8 << 10;
+const MIN_CHUNK_BYTES: usize = 1 << 10;
+/// The runs of more watchers have longer chunks, since each watcher holds a reference to each.
+const CROWD: usize = 64;
+const CROWD_CHUNK_BYTES: usize = 128 << 10;
 
 /// Frames of events for the same watchers and under the same ACL.
 struct Run {
@@ -26,6 +36,8 @@ struct Run {
     frames: Vec<u8>,
     count: u64,
     sizes: Sizes,
+    /// Whether one of its events ends a chunk.
+    has_cut: bool,
 }
 
 /// The events of one [`Front::drain`] that are not sent yet.
@@ -41,11 +53,6 @@ pub(super) struct Runs {
 }
 
 impl Front {
-    /// Returns the size of all events that were put into a connection's output.
-    pub fn event_bytes(&self, slot: u32) -> u64 {
-        self.connections[slot as usize].event_bytes
-    }
-
     /// Adds an event to the run of its watchers.
     pub(super) fn add_event(
         &mut self,
@@ -58,7 +65,6 @@ impl Front {
         let fits = |run: &Run| {
             Arc::ptr_eq(&run.acl, &acl)
                 && (Arc::ptr_eq(&run.watchers, &watchers) || run.watchers == watchers)
-                && run.frames.len() < LONGEST_RUN_BYTES
         };
         let at = self.runs.open.iter().position(fits).unwrap_or_else(|| {
             self.end_runs(|others| have_common(others, &watchers), outlets);
@@ -67,7 +73,7 @@ impl Front {
             }
             let (frames, sizes) =
                 (std::mem::take(&mut self.runs.spare), Sizes { last: 0, min: usize::MAX, max: 0 });
-            self.runs.open.push(Run { watchers, acl, frames, count: 0, sizes });
+            self.runs.open.push(Run { watchers, acl, frames, count: 0, sizes, has_cut: false });
             self.runs.open.len() - 1
         });
         let run = &mut self.runs.open[at];
@@ -76,6 +82,14 @@ impl Front {
         let last = run.frames.len() - start - LENGTH_BYTES;
         run.sizes = Sizes { last, min: run.sizes.min.min(last), max: run.sizes.max.max(last) };
         run.count += 1;
+        let hash = Seeded::default().hash_one((zxid, path)) as usize;
+        let is_full = run.frames.len() >= LONGEST_RUN_BYTES;
+        if is_full || hash % CHUNK_BYTES < last {
+            run.has_cut = true;
+            if is_full || run.watchers.len() <= CROWD || hash % CROWD_CHUNK_BYTES < last {
+                self.end_run(at, outlets);
+            }
+        }
     }
 
     /// Sends the events that a connection has to get before its next frame.
@@ -99,9 +113,9 @@ impl Front {
 
     /// Sends a run to those of its watchers that may read its nodes.
     fn end_run(&mut self, at: usize, outlets: &mut impl Outlets) {
-        let Run { watchers, acl, mut frames, count, sizes } = self.runs.open.remove(at);
-        let shared = (frames.len() >= SHARED_FROM_BYTES && watchers.len() > 1)
-            .then(|| Bytes::copy_from_slice(&frames));
+        let Run { watchers, acl, mut frames, count, sizes, has_cut } = self.runs.open.remove(at);
+        let (budget, mut shared) = (&self.options.limits.unsent, None);
+        let is_costly_to_copy = watchers.len() > CROWD && frames.len() >= SHARED_FROM_BYTES;
         let mut notified = 0;
         for &slot in &*watchers {
             let connection = &mut self.connections[slot as usize];
@@ -118,15 +132,20 @@ impl Front {
                 continue;
             }
             connection.stats.sent += count;
-            connection.event_bytes += frames.len() as u64;
             notified += 1;
-            match &shared {
-                Some(shared) => {
-                    self.scratch.gaps.push((outlets.out(slot).len(), shared.clone()));
-                    outlets.splice(slot, &mut self.scratch.gaps);
+            let out = outlets.out(slot);
+            let ends_chunk = has_cut && out.len() + frames.len() >= MIN_CHUNK_BYTES;
+            let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {
+                shared.get_or_insert_with(|| budget.intern(&frames)).clone()
+            } else {
+                out.extend_from_slice(&frames);
+                if !ends_chunk {
+                    continue;
                 }
-                None => outlets.out(slot).extend_from_slice(&frames),
-            }
+                budget.intern(out.drain(..).as_slice())
+            };
+            self.scratch.gaps.push((out.len(), chunk));
+            outlets.splice(slot, &mut self.scratch.gaps);
         }
         if notified > 0 {
             self.stats.sent += notified * count;

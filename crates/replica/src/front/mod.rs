@@ -5,14 +5,15 @@
 //! 1. [`Front::accept`] for a new connection.
 //! 2. [`Front::drain`] after taking the tree for reading. It delivers what the core has put into
 //!    the inbox.
-//! 3. [`Front::frame`] for each received frame, while the tree is still locked, unless
-//!    [`Front::is_paused`] and until [`Front::is_slice_over`]. The returned [`Flow`] decides what
+//! 3. [`Front::frame`] for each received frame, while the tree is still locked, if
+//!    [`Front::may_read`] and until [`Front::is_slice_over`]. The returned [`Flow`] decides what
 //!    happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
 //! 5. Send the bytes in [`Outlets::out`], unless [`Front::is_held`]. If [`Front::is_lease_due`],
 //!    [`Front::drain`] comes first.
 //! 6. [`Front::answer_backlog`] once they are sent, if [`Front::has_backlog`].
-//! 7. [`Front::closed`] for a connection that is gone.
+//! 7. [`Front::review`] when it is due.
+//! 8. [`Front::closed`] for a connection that is gone.
 //!
 //! [`crate::flow`] decides what has to wait.
 
@@ -30,6 +31,7 @@ mod on_call;
 mod reloading;
 mod replies;
 mod requests;
+mod sending;
 mod slow;
 mod statistics;
 mod waiting;
@@ -46,7 +48,7 @@ use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
 use crate::flow::pace::{self, Pace};
-use crate::flow::{FlowControl, Pressure, Wait};
+use crate::flow::{FlowControl, Retained, Wait};
 use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
 use crate::limits::Limits;
@@ -112,9 +114,15 @@ pub trait Outlets {
         frame::fill_gaps(self.out(slot), gaps);
     }
 
-    /// Returns whether the connection has so few unsent bytes that more reads may be answered.
-    fn has_room(&mut self, slot: u32) -> bool {
-        self.out(slot).len() <= Pressure::Low.allowance_bytes()
+    /// Returns the size of the connection's output, shared parts included.
+    fn pending_bytes(&mut self, slot: u32) -> usize {
+        self.out(slot).len()
+    }
+
+    /// Returns what that output counts in the memory budget.
+    fn retained(&mut self, slot: u32) -> Retained {
+        let bytes = self.pending_bytes(slot);
+        Retained { total_bytes: bytes, share_bytes: bytes }
     }
 }
 
@@ -183,6 +191,7 @@ struct Gates {
     identities: LogGate,
     out_of_touch: LogGate,
     lease: LogGate,
+    eviction: LogGate,
 }
 
 /// What the handler of a request needs besides the front.
@@ -211,7 +220,12 @@ impl Front {
             index,
             shared,
             schemes,
-            flow: FlowControl::new(options.limits.clone(), in_flight, options.outstanding_limit),
+            flow: FlowControl::new(
+                options.limits.clone(),
+                in_flight,
+                options.outstanding_limit,
+                options.min_session_timeout_ms.unsigned_abs().into(),
+            ),
             options,
             connections: Connections::default(),
             service,
@@ -265,15 +279,17 @@ impl Front {
         &self.flow
     }
 
-    /// Sets how much of the memory budget is used.
-    pub fn set_pressure(&mut self, pressure: Pressure) {
-        self.flow.set_pressure(pressure);
+    /// Returns whether a connection with this much pending output may be read.
+    #[inline]
+    pub fn may_read(&self, slot: u32, pending_bytes: usize) -> bool {
+        matches!(self.connections[slot as usize].stage, Stage::Connect | Stage::Open)
+            && self.flow.read_wait(slot, pending_bytes).is_none()
     }
 
-    /// Returns whether the connection must not be read, whatever [`Outlets::resume`] has said.
+    /// Returns whether flow control forbids reading the connection even without pending output.
     #[inline]
     pub fn is_paused(&self, slot: u32) -> bool {
-        self.flow.read_wait(slot).is_some()
+        self.flow.read_wait(slot, 0).is_some()
     }
 
     /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
@@ -421,7 +437,7 @@ impl Front {
                 queued: self.flow.queued(slot),
                 reading: !self.is_paused(slot),
                 is_by_secure_port: c.is_by_secure_port,
-                unsent_bytes: c.unsent_bytes,
+                unsent_bytes: self.flow.unsent_bytes(slot),
                 identities: c.identities.clone(),
                 stats: c.stats.clone(),
             })

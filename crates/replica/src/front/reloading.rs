@@ -101,8 +101,6 @@ impl Front {
             last_touch: _,
             is_admitted: _,
             bodies: _,
-            unsent_bytes: _,
-            event_bytes: _,
         } = self.connections[slot as usize];
         let (parked, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();

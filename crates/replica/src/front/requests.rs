@@ -314,7 +314,7 @@ impl Front {
         slot: u32,
         outlets: &mut impl Outlets,
     ) {
-        while outlets.has_room(slot) && !self.pace.is_over() {
+        while self.flow.has_room(outlets.pending_bytes(slot)) && !self.pace.is_over() {
             let client = self.connections[slot as usize].client(slot);
             let Some((mut read, wait)) = self.flow.next_parked(now.mono_ms, tree, client) else {
                 break;

@@ -221,14 +221,6 @@ impl Front {
         self.connections[slot as usize].stats.processor_ns += us * 1000;
     }
 
-    /// Counts the bytes that a connection's socket has taken, and notes those that are left.
-    #[inline]
-    pub fn count_output(&mut self, slot: u32, sent_bytes: usize, unsent_bytes: usize) {
-        let connection = &mut self.connections[slot as usize];
-        connection.stats.sent_bytes += sent_bytes as u64;
-        connection.unsent_bytes = unsent_bytes;
-    }
-
     /// Counts a sent frame that answers no request.
     #[inline]
     pub(super) fn count_sent(&mut self, slot: u32) {

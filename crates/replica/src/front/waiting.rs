@@ -51,7 +51,7 @@ impl Front {
     }
 
     /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the
-    /// throttle, a rate limit or memory, watches are left to remove, or the lease has to be read.
+    /// throttle, a rate limit or memory, watches are left to remove, or the lease or a review is due.
     /// Milliseconds of the monotonic clock.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
@@ -61,7 +61,7 @@ impl Front {
         let throttled_ms =
             self.lobby.throttled_until_ms.filter(|_| self.lobby.is_open).unwrap_or(u64::MAX);
         let lease_ms = self.lease.next_timer_ms().unwrap_or(u64::MAX);
-        let timer_ms = self.flow.next_timer_ms();
+        let timer_ms = self.flow.next_timer_ms().min(self.flow.next_review_ms());
         Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)
     }
 

@@ -2,8 +2,8 @@
 //! bytes, and rate limits.
 
 use super::*;
-use oxkeeper_replica::flow::Pressure;
 use oxkeeper_replica::flow::Wait;
+use oxkeeper_replica::flow::{Action, Eviction, Ledger, Output};
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::cell::Cell;
@@ -94,7 +94,7 @@ fn replies_share_data_and_lists_and_keep_what_they_have_read() {
         let before = first.to_vec();
         world.frame(slot, &change);
         world.sync();
-        assert!(first == before && world.shared_part(slot, read).1 != before);
+        assert!(*first == before && *world.shared_part(slot, read).1 != before);
     }
 }
 
@@ -120,25 +120,25 @@ fn no_write_follows_a_read_with_a_long_reply() {
         world.sync();
         let sent = frames(world.wires.out(slot));
         assert_eq!(sent[1].1[..4], (children + 1).to_be_bytes(), "it sees its own write");
-        assert_eq!((world.front.is_paused(slot), world.front.flow().reserved_bytes()), (false, 0));
+        assert!(!world.front.is_paused(slot));
     }
 }
 
 #[test]
-fn a_long_list_waits_for_memory_and_short_replies_do_not() {
-    let (mut world, slot) = World::with_children(20);
-    let (other, _) = world.client();
-    for (pressure, waited_ms) in [(Pressure::Over, 1000), (Pressure::FarOver, 60_000)] {
-        world.front.set_pressure(pressure);
-        assert_eq!(world.frame(slot, &list(100, "/q")), Flow::Pause);
-        world.frame(other, &list(100, "/"));
-        world.work(waited_ms - 100, slot);
-        assert_eq!((world.xids(slot), world.xids(other)), (vec![], vec![100]));
-        // A quarter of the timeout ends the wait, unless memory is very short.
-        if pressure == Pressure::FarOver {
-            world.front.set_pressure(Pressure::High);
+fn only_a_long_list_waits_for_memory_and_for_a_quarter_of_the_timeout_at_most() {
+    for (children, used_mib, waits) in
+        [(250, 200, false), (300, 90, false), (300, 100, true), (1100, 90, true)]
+    {
+        let (mut world, slot) = World::with_children(children);
+        let mut ledger = Ledger::new(&world.limits.unsent);
+        Output::default().settle(used_mib << 20, &mut ledger);
+        world.front.balance(&mut ledger);
+        assert_eq!(world.frame(slot, &list(100, "/q")) == Flow::Pause, waits);
+        if waits {
+            world.work(900, slot);
+            assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
+            world.work(100, slot);
         }
-        world.work(100, slot);
         assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
     }
 }
@@ -314,12 +314,34 @@ fn a_rule_that_only_counts_delays_nothing() {
 }
 
 #[test]
-fn a_connection_with_many_delayed_bytes_is_not_read() {
-    let (mut world, slot) = World::with_children(0);
-    world.limit(&[rule(below_q(), [0, 1, 0])]);
-    let flows = [1, 2, 3].map(|xid| world.frame(slot, &set(xid, "/q", &[0; 600_000], -1)));
-    assert_eq!(flows, [Flow::Continue, Flow::Continue, Flow::Pause]);
-    world.wires.resumed.clear();
-    world.work(1000, slot);
-    assert!(world.wires.resumed.contains(&slot) && !world.front.is_paused(slot));
+fn a_frozen_client_expires_near_its_timeout_whatever_it_has_queued() {
+    // The pool takes 20 MB. Of 60 MB, the rest trickles in from the sockets.
+    for (mut unread, closed, expired) in [(40, None, 4000..=6250), (120, Some(2750), 6750..=9000)] {
+        let mut world = World::new();
+        let (slot, session) = world.client();
+        world.limit(&[rule(below_q(), [0, 1, 0])]);
+        let (write, mut closed_ms) = (set(1, "/q", &vec![0; 500_000], -1), None);
+        let expired_ms = (250..60_000).step_by(250).find(|&ms| {
+            while unread > 0 && world.front.may_read(slot, 0) {
+                world.frame(slot, &write);
+                unread -= 1;
+            }
+            world.work(250, slot);
+            world.front.review(world.now, &mut world.wires);
+            while let Some((_, action)) = world.front.poll_action(world.now) {
+                if action == Action::KeepAlive {
+                    world.front.presume_alive(world.now, slot);
+                } else {
+                    assert_eq!(action, Action::Close(Eviction::Unverifiable));
+                    world.front.closed(slot);
+                    closed_ms = Some(ms);
+                }
+            }
+            world.submit();
+            world.handle(Input::Tick);
+            world.tree.session_timeout_ms(session).is_none()
+        });
+        assert_eq!(closed_ms, closed);
+        assert!(expired.contains(&expired_ms.unwrap()), "{expired_ms:?}");
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use oxkeeper_proto::SessionId;
+use oxkeeper_replica::flow::Eviction;
 use oxkeeper_replica::reload::Connection;
 use oxkeeper_replica::request::ConnId;
 
@@ -475,9 +476,10 @@ impl Cluster {
     /// Gives the clients what the reactors have for them.
     pub(super) fn show_clients(&mut self, host: usize) {
         let fronts = self.hosts[host].member.as_mut().map_or(0, |it| it.reactors().count());
+        let now = self.local_now(host);
         for front in 0..fronts {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
-            for seen in member.take_seen(front) {
+            for seen in member.take_seen(now, front) {
                 match seen {
                     Seen::Bytes(slot, bytes) => {
                         let socket =
@@ -504,6 +506,21 @@ impl Cluster {
                         {
                             socket.is_read = true;
                         }
+                    }
+                    Seen::KeptAlive(session, timeout_ms) => {
+                        let awake_ms = self.awake_ms(host);
+                        self.hosts[host].lifetimes.prolonged(session.0, awake_ms, timeout_ms);
+                    }
+                    Seen::Evicted(slot, reason) => {
+                        trace!("{host}: evicts {front}/{slot}: {reason:?}");
+                        if reason == Eviction::Unverifiable {
+                            // The session has to live for a full timeout from now.
+                            self.note_served(host, front, slot);
+                            self.report.unverifiable += 1;
+                        } else {
+                            self.report.evictions += 1;
+                        }
+                        self.end_line(host, front, slot);
                     }
                     Seen::Close(slot) => {
                         self.judge_disconnect(host, front, slot);

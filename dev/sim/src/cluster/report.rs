@@ -67,6 +67,10 @@ pub struct ClusterReport {
     pub recoveries: usize,
     /// Connections that servers have closed, each for a permitted reason.
     pub disconnects: usize,
+    /// Connections that were closed for the memory budget.
+    pub evictions: usize,
+    /// Throttled connections that were closed to find out whether their clients are alive.
+    pub unverifiable: usize,
     /// Expiries at which it was checked that the client had been told.
     pub expiries: usize,
     pub reloads: ReloadCounts,
@@ -152,6 +156,8 @@ impl std::ops::AddAssign for ClusterReport {
         self.reloads += other.reloads;
         self.recoveries += other.recoveries;
         self.disconnects += other.disconnects;
+        self.evictions += other.evictions;
+        self.unverifiable += other.unverifiable;
         self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
@@ -196,6 +202,8 @@ impl ClusterReport {
             ("quiet: repeated transfers", self.experiments[10] as u64),
             ("timed recoveries", self.recoveries as u64),
             ("permitted disconnects", self.disconnects as u64),
+            ("disconnects for memory", self.evictions as u64),
+            ("disconnects under rate limits", self.unverifiable as u64),
             ("quiet: reloads", self.reloads.rounds as u64),
             ("quiet: clients that noticed no reload", self.reloads.unnoticed as u64),
             ("reloads", self.reloads.done as u64),

@@ -47,8 +47,9 @@ impl Reactor {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut()
                 && connection.is_readable
                 && !connection.is_blocked
+                && may_have_pings(now, front, slot, connection)
             {
-                hear_unread(now, front, slot, connection);
+                front.presume_alive(now, slot);
             }
         }
     }
@@ -90,7 +91,7 @@ impl Reactor {
             self.outputs.outlets[slot as usize]
                 .output
                 .settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
-            self.outputs.balance(front);
+            front.balance(&mut self.outputs.ledger);
         }
         if connection.phase == Phase::Handshake {
             self.begin_handshake(front, slot, *connection);
@@ -116,24 +117,21 @@ impl Reactor {
         if connection.phase == Phase::Lingering {
             return self.discard_input(connection, slot);
         }
-        let is_full = self.outputs.is_full(slot);
-        if !is_full && front.has_backlog(slot) {
+        let pending_bytes = self.outputs.pending_bytes(slot);
+        if front.has_backlog(slot) && front.flow().has_room(pending_bytes) {
             let tree = tree.get(|tree| {
                 if self.has_inbox_items() {
                     drain_in_slice(now, front, tree, &mut self.outputs, &mut self.stopwatch);
                 }
             });
             front.answer_backlog(now, tree, slot, &mut self.outputs);
-            self.note_for_review(now, slot);
             return true;
         }
         if connection.is_closed_by_peer && front.is_waiting(slot) {
             return false;
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
-        let is_paused = connection.is_paused || front.is_paused(slot);
-        let is_held_back = is_full
-            || is_paused
+        let is_held_back = !front.may_read(slot, pending_bytes)
             || (self.services.holds_reading() && !self.lets_finish(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
@@ -183,7 +181,7 @@ impl Reactor {
                 }
                 // One read may bring thousands of requests with answers of a megabyte each.
                 let continues = flow == Flow::Continue
-                    && out.pending_bytes() <= outputs.allowance_bytes
+                    && front.flow().has_room(out.pending_bytes())
                     && !front.is_slice_over();
                 if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
@@ -195,11 +193,7 @@ impl Reactor {
             tree.release();
         }
         match flow {
-            Flow::Continue => {}
-            Flow::Pause => {
-                connection.is_paused = true;
-                self.note_for_review(now, slot);
-            }
+            Flow::Continue | Flow::Pause => {}
             Flow::Drop => return false,
             Flow::Close => connection.phase = connection.phase.ended(),
         }

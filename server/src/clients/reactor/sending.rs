@@ -1,10 +1,8 @@
 //! How a reactor sends the output of its connections. Short output goes first. Long output waits in
 //! a queue, of which each turn sends a part: the kernel needs seconds to copy a herd's replies.
 
-use super::reviewing::Stall;
 use super::*;
-use oxkeeper_net::Sent;
-use oxkeeper_replica::flow::Pressure;
+use oxkeeper_replica::flow::{Action, Pressure, SendAttempt, Sent};
 
 /// Output of this length is queued.
 pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
@@ -76,12 +74,12 @@ impl Reactor {
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
             } else if is_blocked {
-                self.leave_output(now, front, slot, 0);
+                self.leave_output(now, front, slot);
             } else if pending == 0 || (pending < LONG_OUTPUT_BYTES && has_time) {
                 self.send_output(now, front, slot);
             } else {
                 self.outputs.enqueue(slot);
-                self.leave_output(now, front, slot, 0);
+                self.leave_output(now, front, slot);
             }
         }
         self.outputs.dirty.clear();
@@ -102,20 +100,41 @@ impl Reactor {
                 self.hold_output(now, front, slot);
             } else {
                 self.send_output(now, front, slot);
-                self.outputs.balance(front);
+                front.balance(&mut self.outputs.ledger);
             }
         }
     }
 
-    /// Counts the output that a connection has left after `sent_bytes`, and has it reviewed.
+    /// Counts the output that a connection has left.
     #[inline(never)]
-    fn leave_output(&mut self, now: Now, front: &mut Front, slot: u32, sent_bytes: usize) {
+    fn leave_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         let Some(connection) = self.connections[slot as usize].as_deref() else { return };
         let outlet = &mut self.outputs.outlets[slot as usize];
         outlet.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
-        outlet.stall.get_or_insert_with(|| Box::new(Stall::new(now.mono_ms)));
-        front.count_output(slot, sent_bytes, outlet.output.pending_bytes());
-        self.note_for_review(now, slot);
+        front.output_waits(now, slot, outlet.output.pending_bytes(), connection.is_blocked);
+    }
+
+    /// Has the front review the waiting connections, and carries out its decisions.
+    #[inline(never)]
+    pub(super) fn review(&mut self, now: Now, front: &mut Front) {
+        front.balance(&mut self.outputs.ledger);
+        front.review(now, &mut self.outputs);
+        while let Some((slot, action)) = front.poll_action(now) {
+            let Some(connection) = self.connections[slot as usize].as_deref_mut() else { continue };
+            match action {
+                Action::KeepAlive => {
+                    if may_have_pings(now, front, slot, connection) {
+                        front.presume_alive(now, slot);
+                    }
+                }
+                Action::Retry => self.outputs.enqueue(slot),
+                Action::Close(_) => {
+                    self.recorder.add(Counter::ConnectionDropCount, 1);
+                    self.close(front, slot);
+                    front.balance(&mut self.outputs.ledger);
+                }
+            }
+        }
     }
 
     #[inline(always)]
@@ -123,7 +142,6 @@ impl Reactor {
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
         let outlet = &mut self.outputs.outlets[slot as usize];
         let (pending, sealed) = (outlet.output.pending_bytes(), connection.stream.sealed_bytes());
-        let was_full = pending > self.outputs.allowance_bytes;
         let at_once = match (connection.stream.is_protected(), front.flow().pressure()) {
             (false, _) => SHARE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
@@ -132,24 +150,19 @@ impl Reactor {
         let ledger = &mut self.outputs.ledger;
         let sent = outlet.output.send(&mut connection.stream, at_once, SHARE_BYTES, ledger);
         let sent_bytes = pending - outlet.output.pending_bytes();
-        let has_taken = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
-        if has_taken {
+        let has_progressed = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
+        if has_progressed {
             connection.times.active_ms = now.mono_ms;
-            if was_full || (outlet.stall.is_some() && front.is_paused(slot)) {
-                // Its pings have not been read for as long.
-                front.heard(now, slot);
-            }
         }
         if pending > 0 {
             front.count_time(slot, self.stopwatch.lap());
         }
         connection.is_blocked = matches!(sent, Ok(Sent::WouldBlock));
-        if sent_bytes == pending {
-            outlet.stall = None;
-            front.count_output(slot, sent_bytes, 0);
-        } else if let Some(stall) = &mut outlet.stall {
-            stall.tried(now.mono_ms, has_taken, sent_bytes);
-        }
+        front.tried_to_send(
+            now,
+            slot,
+            SendAttempt { offered_bytes: pending, sent_bytes, has_progressed },
+        );
         let is_alive = match (sent, connection.phase) {
             (Ok(Sent::All), Phase::Answer) => {
                 connection.phase = Phase::Lingering;
@@ -183,11 +196,13 @@ impl Reactor {
         if !is_alive {
             return self.close(front, slot);
         }
-        if (connection.is_readable || front.has_backlog(slot)) && !self.outputs.is_full(slot) {
+        if (connection.is_readable || front.has_backlog(slot))
+            && front.flow().has_room(pending - sent_bytes)
+        {
             self.ready.list(connection, slot);
         }
         if sent_bytes < pending {
-            self.leave_output(now, front, slot, sent_bytes);
+            self.leave_output(now, front, slot);
         }
     }
 
@@ -195,7 +210,7 @@ impl Reactor {
     /// which keeps its session alive.
     #[cold]
     fn hold_output(&mut self, now: Now, front: &mut Front, slot: u32) {
-        self.leave_output(now, front, slot, 0);
+        self.leave_output(now, front, slot);
         match self.connections[slot as usize].as_deref_mut() {
             Some(connection) if connection.phase.is_ending() => self.close(front, slot),
             Some(connection) if connection.is_readable => self.ready.list(connection, slot),

@@ -36,14 +36,13 @@ impl Reactor {
         self.stopwatch.is_borrowed = true;
         self.send_outputs(now, &mut front);
         self.stopwatch.is_borrowed = false;
-        self.outputs.balance(&mut front);
+        front.balance(&mut self.outputs.ledger);
         self.may_sleep_on(&mut front)
     }
 
     /// Returns whether the thread can go on sleeping.
     fn may_sleep_on(&self, front: &mut Front) -> bool {
-        let own_ms = earlier(self.deadlines.next_ms(), self.reviews.next_ms);
-        let has_earlier_deadline = earlier(own_ms, front.next_timer_ms())
+        let has_earlier_deadline = earlier(self.deadlines.next_ms(), front.next_timer_ms())
             .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));
         self.ready.is_empty()
             && self.outputs.queue.is_empty()

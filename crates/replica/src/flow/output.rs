@@ -1,10 +1,12 @@
 //! The output of a client's connection: bytes of its own, and between them large parts that it
 //! shares with other connections. A [`Ledger`] adds up the memory of many outputs.
 
-use bytes::{Buf as _, Bytes};
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use super::Budget;
+use crate::frame::Gap;
+use oxkeeper_tree::shared::{Account, Shared};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
+use std::sync::Arc;
 
 /// A larger tail is freed when it is empty.
 const KEPT_CAPACITY: usize = 4096;
@@ -12,61 +14,62 @@ const KEPT_CAPACITY: usize = 4096;
 /// and never copied to grow.
 const PIECE_BYTES: usize = 64 << 10;
 /// Pieces in one system call.
-const MOST_SLICES: usize = 64;
+const MAX_SLICES: usize = 64;
 
-/// The memory that some outputs hold. A part that several of them share counts once.
+/// The unshared memory of one reactor's outputs. Shared parts count in the budget by themselves.
 #[derive(Debug)]
 pub struct Ledger {
+    account: Arc<Account>,
     bytes: usize,
-    most_for_piece: usize,
-    /// Number of holders of each shared part, by its address.
-    holders: HashMap<usize, usize>,
+    reported_bytes: usize,
+    /// Rounds reports to about a thousandth of the budget, since each one writes to a cache line
+    /// that all reactors read.
+    report_mask: usize,
 }
 
 impl Ledger {
-    /// No piece counts for more than `most_for_piece` bytes, so that a single very large reply
-    /// cannot use up a budget.
-    pub fn new(most_for_piece: usize) -> Self {
-        Self { bytes: 0, most_for_piece, holders: HashMap::new() }
+    /// Creates an empty ledger that reports to `budget`.
+    pub fn new(budget: &Budget) -> Self {
+        let report_mask = !((budget.max_bytes() / 1024).next_power_of_two() - 1);
+        Self { account: budget.account.clone(), bytes: 0, reported_bytes: 0, report_mask }
     }
 
-    /// Returns the sum, as of the last [`Output::settle`] of each output.
     #[inline]
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    fn add(&mut self, unsent: Bytes, is_shared: bool) -> Piece {
-        let counted = unsent.len().min(self.most_for_piece);
-        let address = is_shared.then(|| unsent.as_ptr().addr());
-        let is_first = address.is_none_or(|address| {
-            let holders = self.holders.entry(address).or_default();
-            *holders += 1;
-            *holders == 1
-        });
-        self.bytes += if is_first { counted } else { 0 };
-        Piece { unsent, counted, address }
-    }
-
-    fn remove(&mut self, piece: &Piece) {
-        if let Some(Entry::Occupied(mut holders)) = piece.address.map(|at| self.holders.entry(at)) {
-            *holders.get_mut() -= 1;
-            if *holders.get() > 0 {
-                return;
-            }
-            holders.remove();
+    pub(crate) fn report(&mut self) {
+        let bytes = self.bytes & self.report_mask;
+        if bytes != self.reported_bytes {
+            self.account.replace(std::mem::replace(&mut self.reported_bytes, bytes), bytes);
         }
-        self.bytes -= piece.counted;
     }
 }
 
+/// What an output counts in the budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retained {
+    /// What is freed if it is dropped together with all that share its parts.
+    pub total_bytes: usize,
+    /// The same with each part divided among its holders.
+    pub share_bytes: usize,
+}
+
 #[derive(Debug)]
-struct Piece {
-    unsent: Bytes,
-    /// What it counts in the ledger until all of it is sent.
-    counted: usize,
-    /// Where a shared part begins.
-    address: Option<usize>,
+enum Piece {
+    Own(Box<[u8]>),
+    Shared(Shared),
+}
+
+impl Piece {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Own(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
+        }
+    }
+
+    /// Returns what it counts in the ledger until all of it is sent.
+    fn own_bytes(&self) -> usize {
+        size_of::<Self>() + if let Self::Own(bytes) = self { bytes.len() } else { 0 }
+    }
 }
 
 /// The unsent bytes of one connection. The caller limits them by [`Self::pending_bytes`], and calls
@@ -75,6 +78,8 @@ struct Piece {
 pub struct Output {
     /// What comes before the tail.
     pieces: VecDeque<Piece>,
+    /// How much of the first piece is sent, and how much of all pieces is not.
+    offset: usize,
     piece_bytes: usize,
     tail: Vec<u8>,
     /// What it counts in the ledger besides its pieces.
@@ -93,7 +98,7 @@ pub enum Sent {
 }
 
 impl Output {
-    /// Returns the last bytes, to append only.
+    /// Returns the last bytes, none of which is sent yet.
     #[inline]
     pub fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
@@ -107,17 +112,35 @@ impl Output {
 
     /// Appends a copy of the unsent bytes.
     pub fn copy_to(&self, out: &mut Vec<u8>) {
-        self.pieces.iter().for_each(|piece| out.extend_from_slice(&piece.unsent));
-        out.extend_from_slice(&self.tail);
+        self.slices().for_each(|slice| out.extend_from_slice(slice));
     }
 
-    /// Inserts shared parts at these positions of the tail, which must ascend. Parts that begin at
-    /// the same address must have the same length.
-    pub fn splice(&mut self, parts: impl Iterator<Item = (usize, Bytes)>, ledger: &mut Ledger) {
+    fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        let mut offset = self.offset;
+        let pieces =
+            self.pieces.iter().map(move |piece| &piece.bytes()[std::mem::take(&mut offset)..]);
+        pieces.chain([&self.tail[..]])
+    }
+
+    /// Returns what it counts in the budget, as of the last [`Self::settle`].
+    pub fn retained(&self) -> Retained {
+        let own_bytes = self.counted + self.pieces.iter().map(Piece::own_bytes).sum::<usize>();
+        let mut retained = Retained { total_bytes: own_bytes, share_bytes: own_bytes };
+        for piece in &self.pieces {
+            if let Piece::Shared(part) = piece {
+                retained.total_bytes += part.charged_bytes();
+                retained.share_bytes += part.charged_bytes().div_ceil(part.holders());
+            }
+        }
+        retained
+    }
+
+    /// Inserts shared parts at these positions of the tail, which must ascend.
+    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, ledger: &mut Ledger) {
         let mut from = 0;
         for (at, part) in parts {
-            self.push(Bytes::copy_from_slice(&self.tail[from..at]), false, ledger);
-            self.push(part, true, ledger);
+            self.push_own(self.tail[from..at].to_vec(), ledger);
+            self.push(Piece::Shared(part), ledger);
             from = at;
         }
         self.tail.drain(..from);
@@ -135,9 +158,9 @@ impl Output {
 
     /// Drops all bytes.
     pub fn clear(&mut self, ledger: &mut Ledger) {
+        debug_assert_eq!(self.slices().map(<[u8]>::len).sum::<usize>(), self.pending_bytes());
         let Self { pieces, counted, .. } = std::mem::take(self);
-        pieces.iter().for_each(|piece| ledger.remove(piece));
-        ledger.bytes -= counted;
+        ledger.bytes -= counted + pieces.iter().map(Piece::own_bytes).sum::<usize>();
     }
 
     /// Sends up to about `in_all` bytes, at most `at_once` with each call.
@@ -181,47 +204,60 @@ impl Output {
     }
 
     #[inline(never)]
-    fn write_pieces(&self, stream: &mut impl Write, mut most_bytes: usize) -> io::Result<usize> {
-        let parts = self.pieces.iter().map(|piece| &piece.unsent[..]).chain([&self.tail[..]]);
-        let (mut slices, mut count) = ([IoSlice::new(&[]); MOST_SLICES], 0);
-        for part in parts.take(MOST_SLICES) {
-            let part = &part[..part.len().min(most_bytes)];
+    fn write_pieces(&self, stream: &mut impl Write, mut max_bytes: usize) -> io::Result<usize> {
+        let (mut slices, mut count) = ([IoSlice::new(&[]); MAX_SLICES], 0);
+        for part in self.slices().take(MAX_SLICES) {
+            let part = &part[..part.len().min(max_bytes)];
             if part.is_empty() {
                 break;
             }
             slices[count] = IoSlice::new(part);
             count += 1;
-            most_bytes -= part.len();
+            max_bytes -= part.len();
         }
         stream.write_vectored(&slices[..count])
     }
 
     #[inline(never)]
-    fn advance(&mut self, mut count: usize, ledger: &mut Ledger) {
+    fn advance(&mut self, count: usize, ledger: &mut Ledger) {
         if count > self.piece_bytes {
             self.end_tail(ledger);
         }
         self.piece_bytes -= count;
-        while let Some(piece) = self.pieces.front_mut() {
-            if count < piece.unsent.len() {
-                return piece.unsent.advance(count);
-            }
-            count -= piece.unsent.len();
-            ledger.remove(piece);
+        self.offset += count;
+        while let Some(piece) =
+            self.pieces.front().filter(|piece| self.offset >= piece.bytes().len())
+        {
+            self.offset -= piece.bytes().len();
+            ledger.bytes -= piece.own_bytes();
             self.pieces.pop_front();
         }
     }
 
     fn end_tail(&mut self, ledger: &mut Ledger) {
-        let tail = std::mem::take(&mut self.tail).into_boxed_slice();
-        self.push(tail.into(), false, ledger);
+        let tail = std::mem::take(&mut self.tail);
+        self.push_own(tail, ledger);
     }
 
-    fn push(&mut self, bytes: Bytes, is_shared: bool, ledger: &mut Ledger) {
-        if !bytes.is_empty() {
-            self.piece_bytes += bytes.len();
-            self.pieces.push_back(ledger.add(bytes, is_shared));
+    fn push_own(&mut self, bytes: Vec<u8>, ledger: &mut Ledger) {
+        // A long piece goes to the budget directly, which caps what a single reply counts.
+        let is_long = bytes.len() >= PIECE_BYTES;
+        self.push(
+            if is_long { Piece::Shared(Shared::new(bytes)) } else { Piece::Own(bytes.into()) },
+            ledger,
+        );
+    }
+
+    fn push(&mut self, piece: Piece, ledger: &mut Ledger) {
+        if piece.bytes().is_empty() {
+            return;
         }
+        if let Piece::Shared(part) = &piece {
+            part.count_in(&ledger.account);
+        }
+        self.piece_bytes += piece.bytes().len();
+        ledger.bytes += piece.own_bytes();
+        self.pieces.push_back(piece);
     }
 }
 
@@ -256,9 +292,10 @@ mod tests {
 
     #[test]
     fn bytes_keep_their_order_however_the_socket_takes_them() {
-        let shared: Bytes = (0..3000).map(|at| (at % 251) as u8).collect();
         for (room, at_once) in [(1, 9), (7, 1 << 20), (2999, 1000), (70_001, 1 << 20)] {
-            let (mut output, mut ledger) = (Output::default(), Ledger::new(usize::MAX));
+            let (budget, shared) =
+                (Budget::default(), Shared::new((0..3000).map(|at| (at % 251) as u8).collect()));
+            let (mut output, mut ledger) = (Output::default(), Ledger::new(&budget));
             let (mut socket, mut expected) = (Socket::default(), Vec::new());
             for round in 0..100_usize {
                 let own = vec![round as u8; [0, 5, 300, 0, 70_000][round % 5] / (1 + round / 10)];
@@ -278,27 +315,29 @@ mod tests {
             }
             socket.room = usize::MAX;
             let sent = output.send(&mut socket, at_once, usize::MAX, &mut ledger);
-            assert_eq!((sent.expect("no failure"), ledger.bytes()), (Sent::All, 0));
-            assert!(socket.taken == expected && ledger.holders.is_empty(), "{room}");
+            assert_eq!((sent.expect("no failure"), ledger.bytes), (Sent::All, 0));
+            drop(shared);
+            assert!(socket.taken == expected && budget.used_bytes() == 0, "{room}");
         }
     }
 
     #[test]
-    fn a_shared_part_counts_once_and_until_its_last_holder_ends() {
-        let shared = Bytes::from(vec![1; 500_000]);
-        for (most_for_piece, counted) in [(usize::MAX, 500_000), (1000, 1000)] {
-            let mut ledger = Ledger::new(most_for_piece);
-            let mut outputs: Vec<Output> = (0..100).map(|_| Output::default()).collect();
-            for output in &mut outputs {
-                output.tail().extend([0; 30]);
-                output.splice([(20, shared.clone())].into_iter(), &mut ledger);
-                output.settle(0, &mut ledger);
-            }
-            assert_eq!(ledger.bytes(), counted + 100 * 30);
-            outputs[1..].iter_mut().for_each(|output| output.clear(&mut ledger));
-            assert_eq!(ledger.bytes(), counted + 30);
-            outputs[0].clear(&mut ledger);
-            assert_eq!(ledger.bytes(), 0);
+    fn a_shared_part_counts_once_for_all_reactors_until_its_last_holder_is_closed() {
+        let budget = Budget::default();
+        let mut reactors: Vec<_> =
+            (0..50).map(|_| (Output::default(), Ledger::new(&budget))).collect();
+        for (output, ledger) in &mut reactors {
+            output.splice([(0, budget.intern(&[1; 50_000]))].into_iter(), ledger);
         }
+        let own = size_of::<Piece>();
+        assert_eq!(
+            reactors[0].0.retained(),
+            Retained { total_bytes: own + 50_000, share_bytes: own + 1000 }
+        );
+        for (output, ledger) in &mut reactors {
+            assert_eq!(budget.used_bytes(), 50_000);
+            output.clear(ledger);
+        }
+        assert_eq!(budget.used_bytes(), 0);
     }
 }

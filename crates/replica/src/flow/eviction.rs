@@ -1,0 +1,196 @@
+//! Decides which connections are closed to keep the memory budget.
+//!
+//! Only a connection that retains a notable part of the memory is a candidate. Over the budget it
+//! is closed when it has read nothing for two thirds of its session timeout, after which its client
+//! would disconnect anyway. At the ceiling it is closed without that wait.
+//!
+//! The heaviest connections go first, but a front sees only its own. So each front starts with a
+//! high threshold, and lowers it for as long as the server stays at the ceiling.
+
+use super::output::Retained;
+use super::{Budget, Pressure};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Every connection may retain this much, such as one TLS record.
+const EXEMPT_BYTES: usize = 32 << 10;
+/// At the ceiling, the threshold is halved in each such interval.
+pub(super) const CEILING_INTERVAL_MS: u64 = 10;
+/// A client that has read within this time ranks as if it retained this many times less.
+const READING_MS: u64 = 1000;
+const READING_DISCOUNT: usize = 16;
+/// For this long, output that the socket has not refused is the server's own backlog.
+const SERVER_BACKLOG_MS: u64 = 2000;
+
+/// Why flow control closes a connection. Its session continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Eviction {
+    /// The budget is exceeded, and the client does not read.
+    Stalled,
+    /// The ceiling is exceeded, and the connection is among the heaviest.
+    Ceiling,
+    /// Requests that wait for a rate limit hide whether the client is alive.
+    Unverifiable,
+}
+
+impl Eviction {
+    /// Returns the lowest pressure that justifies it.
+    pub(super) fn min_pressure(self) -> Pressure {
+        match self {
+            Self::Stalled => Pressure::Over,
+            Self::Ceiling => Pressure::Ceiling,
+            Self::Unverifiable => Pressure::Low,
+        }
+    }
+}
+
+/// Returns how long a client may show no progress.
+pub(super) fn grace_ms(timeout_ms: u64) -> u64 {
+    timeout_ms * 2 / 3
+}
+
+/// The progress of a connection whose output waits.
+pub(super) struct Stall {
+    since_ms: u64,
+    /// When the socket last accepted bytes, and when it was last offered some.
+    accepted_ms: u64,
+    tried_ms: u64,
+    is_blocked: bool,
+    was_refused: bool,
+    pending_bytes: usize,
+}
+
+impl Stall {
+    pub fn new(now_ms: u64) -> Self {
+        Self {
+            since_ms: now_ms,
+            accepted_ms: now_ms,
+            tried_ms: now_ms,
+            is_blocked: false,
+            was_refused: false,
+            pending_bytes: 0,
+        }
+    }
+
+    pub fn update(&mut self, pending_bytes: usize, is_blocked: bool) {
+        (self.pending_bytes, self.is_blocked) = (pending_bytes, is_blocked);
+        self.was_refused |= is_blocked;
+    }
+
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.is_blocked
+    }
+
+    /// Returns whether the socket has been full at some time.
+    pub fn was_refused(&self) -> bool {
+        self.was_refused
+    }
+
+    /// Forgets the time so far, in which the server was not allowed to send.
+    pub fn restart(&mut self, now_ms: u64) {
+        (self.since_ms, self.accepted_ms, self.tried_ms) = (now_ms, now_ms, now_ms);
+    }
+
+    pub fn tried(&mut self, now_ms: u64, has_accepted: bool) {
+        self.tried_ms = now_ms;
+        if has_accepted {
+            self.accepted_ms = now_ms;
+        }
+    }
+
+    /// A writable event comes only when much of the socket's buffer is free, which can take a slow
+    /// client longer than its timeout. An attempt to send shows any progress.
+    pub fn needs_retry(&self, now_ms: u64, interval_ms: u64) -> bool {
+        self.is_blocked && now_ms >= self.tried_ms + interval_ms
+    }
+}
+
+/// The limits of one review over the budget.
+pub(super) struct Policy {
+    now_ms: u64,
+    exempt_bytes: usize,
+    /// Half the mean share. The shares add up to the usage, so some connection always has more.
+    min_share_bytes: usize,
+    /// The threshold, at the ceiling.
+    min_rank: Option<usize>,
+}
+
+impl Policy {
+    pub fn new(budget: &Budget, now_ms: u64, ceiling_since_ms: Option<u64>) -> Self {
+        let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / CEILING_INTERVAL_MS;
+        Self {
+            now_ms,
+            exempt_bytes: budget.scaled(EXEMPT_BYTES),
+            min_share_bytes: budget.account.capped_bytes()
+                / budget.stalled.load(Relaxed).max(1)
+                / 2,
+            min_rank: ceiling_since_ms
+                .map(|since_ms| budget.max_bytes() >> halvings(since_ms).min(31)),
+        }
+    }
+
+    /// Returns the rank of a connection that has to be closed, and the reason.
+    pub fn judge(
+        &self,
+        stall: &Stall,
+        timeout_ms: u64,
+        retained: impl FnOnce() -> Retained,
+    ) -> Option<(usize, Eviction)> {
+        // Counted up to the last attempt, since a reactor that was paused has offered nothing.
+        let idle_ms = stall.tried_ms.saturating_sub(stall.accepted_ms);
+        let (min_rank, reason) =
+            if stall.is_blocked && idle_ms >= grace_ms(timeout_ms).max(READING_MS) {
+                (0, Eviction::Stalled)
+            } else if stall.is_blocked || self.now_ms >= stall.since_ms + SERVER_BACKLOG_MS {
+                (self.min_rank?, Eviction::Ceiling)
+            } else {
+                return None;
+            };
+        let Retained { total_bytes, share_bytes } = retained();
+        let rank = share_bytes / if idle_ms < READING_MS { READING_DISCOUNT } else { 1 };
+        (total_bytes > self.exempt_bytes && share_bytes >= self.min_share_bytes && rank >= min_rank)
+            .then_some((rank, reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns when and why one of 100 blocked connections with a timeout of 30 s is closed. The
+    /// server reaches `used_mib` after 2 s.
+    fn closed(used_mib: usize, is_reading: bool, share_bytes: usize) -> Option<(u64, Eviction)> {
+        let budget = Budget::default();
+        budget.account.replace(0, used_mib << 20);
+        budget.stalled.store(100, Relaxed);
+        let ceiling_since_ms = (budget.pressure() == Pressure::Ceiling).then_some(2000);
+        let mut stall = Stall { is_blocked: true, ..Stall::new(0) };
+        (2000..60_000).step_by(10).find_map(|now_ms| {
+            stall.tried(now_ms, is_reading);
+            let retained = || Retained { total_bytes: share_bytes, share_bytes };
+            let policy = Policy::new(&budget, now_ms, ceiling_since_ms);
+            Some((now_ms, policy.judge(&stall, 30_000, retained)?.1))
+        })
+    }
+
+    #[test]
+    fn below_the_ceiling_only_a_long_stall_closes_a_connection() {
+        assert_eq!(closed(127, false, 50 << 20), Some((20_000, Eviction::Stalled)));
+        assert_eq!(closed(127, true, 50 << 20), None);
+    }
+
+    #[test]
+    fn at_the_ceiling_heavy_and_stalled_connections_go_first() {
+        assert_eq!(closed(129, false, 50 << 20), Some((2000, Eviction::Ceiling)));
+        assert_eq!(closed(129, false, 1 << 20), Some((2050, Eviction::Ceiling)));
+        assert_eq!(closed(129, true, 1 << 20), Some((2090, Eviction::Ceiling)));
+    }
+
+    #[test]
+    fn a_connection_that_retains_little_is_never_closed() {
+        assert_eq!([100, 500_000].map(|bytes| closed(129, false, bytes)), [None; 2]);
+    }
+}

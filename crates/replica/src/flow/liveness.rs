@@ -1,0 +1,94 @@
+//! Tracks whether a throttled client is known to be alive, or only presumed to be.
+//!
+//! While the server does not read a connection, it keeps the session alive, since pings may be
+//! waiting. Under a rate limit that can last for hours. Arriving bytes prove nothing then: the
+//! kernel of a frozen client keeps sending its buffer as the server makes room.
+
+use super::eviction::grace_ms;
+
+/// A queue that has had room for this long has taken all that the sockets had buffered.
+const CATCH_UP_MS: u64 = 500;
+/// More than two sockets buffer by default. Only a running client delivers this much.
+const PROOF_BYTES: usize = 16 << 20;
+
+#[derive(Default)]
+pub(super) struct Liveness {
+    proven_ms: u64,
+    /// Whether the session has been kept alive without proof since then.
+    is_presumed: bool,
+    /// Until then, arriving bytes may be old.
+    behind_until_ms: Option<u64>,
+    /// Size of such bytes since the last proof.
+    old_bytes: usize,
+    /// When a rate limit last delayed a request.
+    throttled_ms: u64,
+}
+
+impl Liveness {
+    pub fn prove(&mut self, now_ms: u64) {
+        (self.proven_ms, self.is_presumed, self.old_bytes) = (now_ms, false, 0);
+    }
+
+    pub fn presume(&mut self) {
+        self.is_presumed = true;
+    }
+
+    pub fn received(&mut self, now_ms: u64, bytes: usize) {
+        self.old_bytes += bytes;
+        if self.behind_until_ms.is_none() || self.old_bytes >= PROOF_BYTES {
+            self.prove(now_ms);
+        }
+    }
+
+    pub fn throttled(&mut self, now_ms: u64) {
+        self.throttled_ms = now_ms;
+    }
+
+    /// Notes whether the queue of delayed requests is full.
+    pub fn observe(&mut self, now_ms: u64, is_full: bool) {
+        if is_full {
+            (self.behind_until_ms, self.is_presumed) = (Some(now_ms + CATCH_UP_MS), true);
+        } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
+            self.prove(now_ms);
+        }
+    }
+
+    /// Returns whether a rate limit still sets the pace. It delays no request for this long.
+    pub fn is_throttled(&self, now_ms: u64, timeout_ms: u64) -> bool {
+        now_ms < self.throttled_ms + timeout_ms / 3
+    }
+
+    /// Returns whether the connection has to be closed, so that a live client proves itself by
+    /// reconnecting.
+    pub fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
+        self.is_presumed
+            && now_ms >= self.proven_ms + grace_ms(timeout_ms)
+            && self.is_throttled(now_ms, timeout_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns when a client with a timeout of 6 s is disconnected. It delivers `bytes` every 100 ms
+    /// for as long as its queue is full.
+    fn closed_ms(full_until_ms: u64, bytes: usize) -> Option<u64> {
+        let mut liveness = Liveness::default();
+        (0..60_000).step_by(100).find(|&now_ms| {
+            liveness.throttled(now_ms);
+            if now_ms < full_until_ms {
+                liveness.received(now_ms, bytes);
+            }
+            liveness.observe(now_ms, now_ms < full_until_ms);
+            liveness.is_unverifiable(now_ms, 6000)
+        })
+    }
+
+    #[test]
+    fn only_a_lasting_trickle_from_a_full_socket_is_unverifiable() {
+        assert_eq!(closed_ms(u64::MAX, 10_000), Some(4000));
+        assert_eq!(closed_ms(u64::MAX, 1 << 20), None, "more than sockets can buffer");
+        assert_eq!(closed_ms(3000, 10_000), None, "pings would arrive again");
+    }
+}

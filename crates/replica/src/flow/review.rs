@@ -1,0 +1,226 @@
+//! The periodic review of the connections that are not read, or whose output waits.
+//!
+//! Their pings lie unread, and cause no event once the socket is full. So the server keeps such a
+//! session alive while it is itself the reason, and while the client reads its output.
+
+use super::eviction::{CEILING_INTERVAL_MS, Eviction, Policy, Stall};
+use super::liveness::Liveness;
+use super::output::Retained;
+use super::{FlowControl, Lane, Pressure};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The interval is this fraction of the minimum session timeout, up to this maximum.
+const REVIEWS_PER_TIMEOUT: u64 = 8;
+const MAX_INTERVAL_MS: u64 = 250;
+/// Connections that one review closes.
+const MAX_EVICTIONS: usize = 256;
+
+/// What a reactor has to do for a connection after a review.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Presume that the client is alive, unless it has closed its side.
+    KeepAlive,
+    /// Try to send, although the socket has not become writable.
+    Retry,
+    /// Close the connection at once, and drop its output.
+    Close(Eviction),
+}
+
+#[derive(Default)]
+pub(super) struct Reviews {
+    /// Each slot once. Some may be closed, or served again.
+    slots: Vec<u32>,
+    interval_ms: u64,
+    last_ms: u64,
+    ceiling_since_ms: Option<u64>,
+    /// This front's part of [`super::Budget::stalled`].
+    stalled: usize,
+    /// The result of the last review, with the next action at the end.
+    actions: Vec<(u32, Action)>,
+}
+
+impl Reviews {
+    pub fn new(min_timeout_ms: u64) -> Self {
+        let interval_ms =
+            (min_timeout_ms / REVIEWS_PER_TIMEOUT).clamp(CEILING_INTERVAL_MS, MAX_INTERVAL_MS);
+        Self { interval_ms, ..Self::default() }
+    }
+
+    /// Has a connection reviewed until nothing of it waits.
+    pub fn add(&mut self, slot: u32, lane: &mut Lane) {
+        if !std::mem::replace(&mut lane.is_reviewed, true) {
+            self.slots.push(slot);
+        }
+    }
+}
+
+impl FlowControl {
+    /// Adopts the current pressure of the server.
+    #[inline]
+    pub(crate) fn follow_budget(&mut self) {
+        let pressure = self.limits.unsent.pressure();
+        if pressure != self.pressure {
+            (self.pressure, self.allowance_bytes) =
+                (pressure, self.limits.unsent.allowance_bytes(pressure));
+            self.reviews.ceiling_since_ms = None;
+        }
+    }
+
+    /// Notes output that could not be sent yet, and whether the socket refuses it.
+    pub(crate) fn output_waits(&mut self, now_ms: u64, slot: u32, bytes: usize, is_blocked: bool) {
+        let lane = &mut self.lanes[slot as usize];
+        let stall = lane.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
+        stall.update(bytes, is_blocked);
+        self.reviews.add(slot, lane);
+    }
+
+    /// Notes an attempt to send. Returns whether it keeps the session alive in place of pings.
+    #[inline]
+    pub(crate) fn tried_to_send(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
+        let is_ordinary =
+            self.lanes[slot as usize].stall.is_none() && self.has_room(attempt.offered_bytes);
+        !is_ordinary && self.note_progress(now_ms, slot, attempt)
+    }
+
+    fn note_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
+        let SendAttempt { offered_bytes, sent_bytes, has_progressed } = attempt;
+        let is_unread = self.read_wait(slot, offered_bytes).is_some();
+        let stall = &mut self.lanes[slot as usize].stall;
+        let was_blocked = stall.as_ref().is_some_and(|stall| stall.was_refused());
+        stall.iter_mut().for_each(|stall| stall.tried(now_ms, has_progressed));
+        if sent_bytes == offered_bytes {
+            *stall = None;
+        }
+        if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && is_unread) {
+            // The kernel of a frozen client accepts output, too, but only until it is full.
+            if was_blocked { liveness.prove(now_ms) } else { liveness.presume() }
+        }
+        has_progressed && is_unread
+    }
+
+    /// Returns the size of a connection's output after the last attempt to send it.
+    pub(crate) fn unsent_bytes(&self, slot: u32) -> usize {
+        self.lanes[slot as usize].stall.as_ref().map_or(0, |stall| stall.pending_bytes())
+    }
+
+    /// Notes that bytes have arrived which are not queued here: a ping, or unread ones.
+    pub(crate) fn received(&mut self, now_ms: u64, slot: u32) {
+        self.liveness(slot).into_iter().for_each(|liveness| liveness.received(now_ms, 0));
+    }
+
+    /// Notes that the session is kept alive without a sign from its client.
+    pub(crate) fn presumed_alive(&mut self, slot: u32) {
+        self.liveness(slot).into_iter().for_each(Liveness::presume);
+    }
+
+    fn liveness(&mut self, slot: u32) -> Option<&mut Liveness> {
+        Some(&mut self.lanes[slot as usize].delayed.as_mut()?.liveness)
+    }
+
+    /// Returns when the next review is due; `u64::MAX` if nothing waits.
+    #[inline]
+    pub fn next_review_ms(&self) -> u64 {
+        match self.pressure {
+            _ if self.reviews.slots.is_empty() => u64::MAX,
+            // Events can add hundreds of megabytes in a second.
+            Pressure::Ceiling => self.reviews.last_ms + CEILING_INTERVAL_MS,
+            _ => self.reviews.last_ms + self.reviews.interval_ms,
+        }
+    }
+
+    /// Reviews the waiting connections. [`Self::poll_action`] has the result.
+    pub(crate) fn review(
+        &mut self,
+        now_ms: u64,
+        timeout_ms: impl Fn(u32) -> u64,
+        mut retained: impl FnMut(u32) -> Retained,
+    ) {
+        let policy = self.begin_review(now_ms);
+        let (mut slots, mut evictions) = (std::mem::take(&mut self.reviews.slots), Vec::new());
+        slots.retain(|&slot| {
+            let timeout_ms = timeout_ms(slot);
+            let mut is_unread = self.read_wait(slot, self.unsent_bytes(slot)).is_some();
+            let (has_delayed, lane) = (self.has_delayed(slot), &mut self.lanes[slot as usize]);
+            let mut eviction = None;
+            if let Some(queue) = lane.delayed.as_mut().filter(|_| has_delayed) {
+                queue.liveness.observe(now_ms, self.throttle.is_full(queue));
+                // A backlog that no limit slows down runs before anything more is read.
+                is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
+                if queue.liveness.is_unverifiable(now_ms, timeout_ms) {
+                    eviction = Some((usize::MAX, Eviction::Unverifiable));
+                }
+            }
+            match &mut lane.stall {
+                // The lease is the reason, and closes the connection if it has to.
+                Some(stall) if lane.is_held => stall.restart(now_ms),
+                Some(stall) => {
+                    eviction = eviction
+                        .or_else(|| policy.as_ref()?.judge(stall, timeout_ms, || retained(slot)));
+                    if stall.needs_retry(now_ms, self.reviews.interval_ms) {
+                        self.reviews.actions.push((slot, Action::Retry));
+                    }
+                }
+                None => {}
+            }
+            if is_unread && lane.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
+                self.reviews.actions.push((slot, Action::KeepAlive));
+            }
+            evictions.extend(eviction.map(|(rank, reason)| (rank, slot, reason)));
+            lane.is_reviewed = is_unread || has_delayed || lane.stall.is_some();
+            lane.is_reviewed
+        });
+        self.reviews.slots = slots;
+        evictions.sort_by_key(|(rank, ..)| *rank);
+        let heaviest = &evictions[evictions.len().saturating_sub(MAX_EVICTIONS)..];
+        self.reviews
+            .actions
+            .splice(..0, heaviest.iter().map(|&(_, slot, reason)| (slot, Action::Close(reason))));
+    }
+
+    /// Reports to the budget, and returns the policy if that is exceeded.
+    fn begin_review(&mut self, now_ms: u64) -> Option<Policy> {
+        let (budget, reviews) = (&self.limits.unsent, &mut self.reviews);
+        reviews.last_ms = now_ms;
+        let stalled =
+            reviews.slots.iter().filter(|slot| self.lanes[**slot as usize].stall.is_some()).count();
+        budget.stalled.fetch_add(stalled.wrapping_sub(reviews.stalled), Relaxed);
+        reviews.stalled = stalled;
+        if self.pressure == Pressure::Ceiling && stalled > 0 {
+            reviews.ceiling_since_ms.get_or_insert(now_ms);
+        } else {
+            reviews.ceiling_since_ms = None;
+        }
+        (self.pressure >= Pressure::Over).then(|| {
+            budget.note_exceeded(now_ms);
+            Policy::new(budget, now_ms, reviews.ceiling_since_ms)
+        })
+    }
+
+    /// Returns the next action of the last review. Evictions stop when enough memory is free.
+    pub(crate) fn poll_action(&mut self) -> Option<(u32, Action)> {
+        loop {
+            let (slot, action) = self.reviews.actions.pop()?;
+            if let Action::Close(reason) = action {
+                if self.limits.unsent.pressure() < reason.min_pressure() {
+                    continue;
+                }
+                self.limits
+                    .unsent
+                    .evictions
+                    .fetch_add(u64::from(reason != Eviction::Unverifiable), Relaxed);
+            }
+            return Some((slot, action));
+        }
+    }
+}
+
+/// An attempt to send the output of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct SendAttempt {
+    /// Size of the output before.
+    pub offered_bytes: usize,
+    /// How much of it was sent.
+    pub sent_bytes: usize,
+    /// Whether the socket has accepted anything. With TLS that may be less than a record.
+    pub has_progressed: bool,
+}

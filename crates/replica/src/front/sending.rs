@@ -1,0 +1,81 @@
+//! Connects a reactor's sockets with [flow control](crate::flow): the reactor reports the progress
+//! of its output, and carries out the actions of each review.
+
+use super::{Front, Outlets};
+use crate::flow::{Action, Eviction, Ledger, SendAttempt};
+use crate::java_address::JavaAddress;
+use crate::request::Now;
+use log::warn;
+
+impl Front {
+    /// Reports a reactor's memory to the budget, and adopts the pressure of the whole server.
+    #[inline]
+    pub fn balance(&mut self, ledger: &mut Ledger) {
+        ledger.report();
+        self.flow.follow_budget();
+    }
+
+    /// Notes an attempt to send. [`Front::output_waits`] follows if output is left.
+    #[inline]
+    pub fn tried_to_send(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
+        self.connections[slot as usize].stats.sent_bytes += attempt.sent_bytes as u64;
+        if self.flow.tried_to_send(now.mono_ms, slot, attempt) {
+            self.touch_if_open(now, slot);
+        }
+    }
+
+    /// Notes output that could not be sent yet, and whether the socket refuses it.
+    pub fn output_waits(&mut self, now: Now, slot: u32, bytes: usize, is_blocked: bool) {
+        self.flow.output_waits(now.mono_ms, slot, bytes, is_blocked);
+    }
+
+    /// Reviews the waiting connections, when [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
+    /// caller then carries out each [`Front::poll_action`], with a [`Front::balance`] after a close.
+    pub fn review(&mut self, now: Now, outlets: &mut impl Outlets) {
+        let timeout_ms = |slot: u32| self.connections[slot as usize].client(slot).timeout_ms;
+        self.flow.review(now.mono_ms, timeout_ms, |slot| outlets.retained(slot));
+    }
+
+    /// Returns the next action of the last review.
+    pub fn poll_action(&mut self, now: Now) -> Option<(u32, Action)> {
+        let (slot, action) = self.flow.poll_action()?;
+        if let Action::Close(reason) = action {
+            self.log_eviction(now, slot, reason);
+            if reason == Eviction::Unverifiable {
+                // `told-before-expiry`: the client may be alive, and gets a full timeout from now.
+                self.touch_if_open(now, slot);
+            }
+        }
+        Some((slot, action))
+    }
+
+    fn log_eviction(&mut self, now: Now, slot: u32, reason: Eviction) {
+        let Some(more) = self.gates.eviction.pass(now.mono_ms) else { return };
+        let connection = &self.connections[slot as usize];
+        let (session, peer) = (connection.session, JavaAddress(connection.peer));
+        let (cause, remedy) = match reason {
+            Eviction::Stalled => (
+                "the client is not reading, and pending output exceeds",
+                "Check why the client stalls",
+            ),
+            Eviction::Ceiling => {
+                ("pending output exceeds twice", "Make the client read faster or watch less")
+            }
+            Eviction::Unverifiable => {
+                return warn!(
+                    "Closing the connection of session {session} from {peer} with {} rate-limited \
+                     requests: its pings cannot be read behind them. The session continues. Make \
+                     the client send fewer requests at a time, or raise the rate limit{more}",
+                    self.flow.queued(slot)
+                );
+            }
+        };
+        warn!(
+            "Closing the connection of session {session} from {peer} with {} unsent bytes: {cause} \
+             the budget of {} bytes. The session continues. {remedy}, or raise \
+             oxkeeper.maxUnsentBytes{more}",
+            self.flow.unsent_bytes(slot),
+            self.options.limits.unsent.max_bytes()
+        );
+    }
+}

@@ -1,0 +1,214 @@
+//! Immutable bytes that replies share with each other and with the tree.
+//!
+//! Such bytes count in an [`Account`] for exactly as long as replies alone keep them alive: from
+//! the moment the tree replaces or deletes them until the last reply is sent. They count once,
+//! however many threads hold them.
+
+use std::ops::Deref;
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
+use std::sync::atomic::{AtomicU8, AtomicUsize};
+use std::sync::{Arc, OnceLock, Weak};
+
+/// The flags of a [`Block`]. They are set in either order, and it counts once it has both.
+const NOT_IN_TREE: u8 = 1;
+const HAS_ACCOUNT: u8 = 2;
+const CHARGED: u8 = NOT_IN_TREE | HAS_ACCOUNT;
+
+/// A sum of memory. It has cache lines of its own, since all reactors read it in each turn.
+#[derive(Debug)]
+#[repr(align(128))]
+pub struct Account {
+    bytes: AtomicUsize,
+    /// What single blocks have beyond `max_block_bytes`.
+    oversize_bytes: AtomicUsize,
+    max_block_bytes: usize,
+}
+
+impl Account {
+    /// Creates an empty account with this cap for [`Self::capped_bytes`].
+    pub fn new(max_block_bytes: usize) -> Self {
+        Self { bytes: 0.into(), oversize_bytes: 0.into(), max_block_bytes }
+    }
+
+    /// Returns the sum.
+    pub fn bytes(&self) -> usize {
+        self.capped_bytes() + self.oversize_bytes.load(Relaxed)
+    }
+
+    /// Returns the sum in which no single block counts for more than the cap.
+    #[inline]
+    pub fn capped_bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Replaces an amount of unshared memory.
+    pub fn replace(&self, old_bytes: usize, new_bytes: usize) {
+        self.bytes.fetch_add(new_bytes.wrapping_sub(old_bytes), Relaxed);
+    }
+
+    fn replace_block(&self, old_bytes: usize, new_bytes: usize) {
+        let [old, new] = [old_bytes, new_bytes].map(|bytes| bytes.min(self.max_block_bytes));
+        self.replace(old, new);
+        self.oversize_bytes.fetch_add((new_bytes - new).wrapping_sub(old_bytes - old), Relaxed);
+    }
+}
+
+#[derive(Debug)]
+struct Block {
+    /// A separate allocation, since a weak reference keeps that of its `Arc`.
+    bytes: Box<[u8]>,
+    account: OnceLock<Arc<Account>>,
+    flags: AtomicU8,
+}
+
+impl Block {
+    fn new(bytes: Vec<u8>, flags: u8) -> Arc<Self> {
+        Arc::new(Self { bytes: bytes.into(), account: OnceLock::new(), flags: flags.into() })
+    }
+
+    fn set(&self, flag: u8) {
+        if self.flags.fetch_or(flag, AcqRel) == CHARGED ^ flag
+            && let Some(account) = self.account.get()
+        {
+            account.replace_block(0, self.bytes.len());
+        }
+    }
+
+    fn charged_to(&self) -> Option<&Arc<Account>> {
+        self.account.get().filter(|_| self.flags.load(Acquire) == CHARGED)
+    }
+}
+
+impl Drop for Block {
+    fn drop(&mut self) {
+        if let Some(account) = self.charged_to() {
+            account.replace_block(self.bytes.len(), 0);
+        }
+    }
+}
+
+/// A reply's reference to shared bytes.
+#[derive(Clone, Debug)]
+pub struct Shared {
+    block: Arc<Block>,
+    start: usize,
+}
+
+impl Shared {
+    /// Wraps bytes that the tree does not hold.
+    pub fn new(bytes: Vec<u8>) -> Self {
+        Self { block: Block::new(bytes, NOT_IN_TREE), start: 0 }
+    }
+
+    /// Counts the bytes in `account` whenever the tree does not hold them. Only the first call for
+    /// the same bytes has an effect.
+    pub fn count_in(&self, account: &Arc<Account>) {
+        if self.block.account.get().is_none() && self.block.account.set(account.clone()).is_ok() {
+            self.block.set(HAS_ACCOUNT);
+        }
+    }
+
+    /// Returns what the bytes count in [`Account::capped_bytes`] now.
+    pub fn charged_bytes(&self) -> usize {
+        self.block
+            .charged_to()
+            .map_or(0, |account| self.block.bytes.len().min(account.max_block_bytes))
+    }
+
+    /// Returns the number of references to the bytes.
+    pub fn holders(&self) -> usize {
+        Arc::strong_count(&self.block)
+    }
+}
+
+impl Deref for Shared {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.block.bytes[self.start..]
+    }
+}
+
+/// Finds shared bytes again while a reply holds them.
+#[derive(Debug, Default)]
+pub struct SharedCache(Weak<Block>);
+
+impl SharedCache {
+    /// Returns the cached bytes, or else those from `make`.
+    pub fn get_or_insert_with(&mut self, make: impl FnOnce() -> Vec<u8>) -> Shared {
+        let block = self.0.upgrade().unwrap_or_else(|| Block::new(make(), NOT_IN_TREE));
+        self.0 = Arc::downgrade(&block);
+        Shared { block, start: 0 }
+    }
+
+    /// Returns whether no reply holds the bytes.
+    pub fn is_empty(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
+
+/// The tree's own reference to the content of a znode.
+#[derive(Debug)]
+pub(crate) struct Allocation(Arc<Block>);
+
+impl Allocation {
+    pub fn zeroed(length: usize) -> Self {
+        Self(Block::new(vec![0; length], 0))
+    }
+
+    #[inline]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0.bytes
+    }
+
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    /// Returns the bytes for a change, which replies do not see.
+    pub fn make_mut(&mut self) -> &mut [u8] {
+        if self.is_shared() {
+            *self = Self(Block::new(self.bytes().to_vec(), 0));
+        }
+        &mut Arc::get_mut(&mut self.0).expect("only the tree holds it").bytes
+    }
+
+    /// Shares the last `length` bytes.
+    pub fn share_suffix(&self, length: usize) -> Shared {
+        Shared { block: self.0.clone(), start: self.bytes().len() - length }
+    }
+}
+
+impl Drop for Allocation {
+    fn drop(&mut self) {
+        if self.is_shared() {
+            self.0.set(NOT_IN_TREE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_counts_once_from_its_replacement_until_its_last_reply_is_sent() {
+        for is_queued_first in [true, false] {
+            let (account, mut data) = (Arc::new(Account::new(600)), Allocation::zeroed(1000));
+            let mut replies = vec![data.share_suffix(990); 3];
+            let queue = || replies.iter().for_each(|reply| reply.count_in(&account));
+            if is_queued_first {
+                queue();
+                assert_eq!((account.bytes(), replies[0].charged_bytes()), (0, 0));
+            }
+            data.make_mut().fill(1);
+            queue();
+            replies.truncate(1);
+            assert_eq!((account.bytes(), account.capped_bytes()), (1000, 600));
+            assert_eq!(*replies[0], [0; 990]);
+            replies.clear();
+            assert_eq!(account.bytes(), 0);
+        }
+    }
+}
