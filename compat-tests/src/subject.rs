@@ -301,7 +301,10 @@ impl Server {
             };
             command.args(["-cp", &class_path, main]);
         }
+        // The default on a production machine, whatever the size of this one.
+        let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| "8".to_owned());
         command
+            .env("OXKEEPER_REACTORS", reactors)
             .current_dir(&self.directory)
             .stdin(Stdio::null())
             .envs(self.options.environment.iter().cloned());
