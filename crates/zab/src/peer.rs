@@ -279,10 +279,12 @@ impl Peer {
             self.note_applicant(now_ms, from);
             self.learn_pause(now_ms, from, &vote);
         }
+        let was_backer = self.election.as_ref().is_some_and(|election| election.is_backer(from));
         if let Some(election) = &mut self.election {
             election.notification(now_ms, from, vote.clone());
         }
-        if is_looking && let Some(reason) = self.reason_to_give_up(now_ms, from, &vote) {
+        if is_looking && let Some(reason) = self.reason_to_give_up(now_ms, from, was_backer, &vote)
+        {
             self.leave(now_ms, reason);
             // The vote counts in the next election, and may not be repeated soon.
             if let Some(election) = &mut self.election {

@@ -24,6 +24,8 @@ struct World {
     listens: [bool; 3],
     /// Members whose quorum port drops new connections.
     blocked: BTreeSet<usize>,
+    /// The member that can still connect to them.
+    exempt: Option<usize>,
     links: BTreeMap<End, End>,
     next_link: u64,
     /// Directions in which nothing arrives.
@@ -39,12 +41,19 @@ struct World {
     old: Option<usize>,
 }
 
+fn three_voters() -> Config {
+    Config::majority(
+        (1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
+    )
+}
+
 impl World {
     /// Returns an ensemble in which member 2 leads.
     fn new(java: Option<usize>) -> Self {
-        let config = Config::majority(
-            (1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
-        );
+        Self::with_config(&three_voters(), java)
+    }
+
+    fn with_config(config: &Config, java: Option<usize>) -> Self {
         let peer = |sid| {
             let options = PeerOptions {
                 tick_ms: TICK_MS,
@@ -58,6 +67,7 @@ impl World {
             now_ms: 0,
             listens: [false; 3],
             blocked: BTreeSet::new(),
+            exempt: None,
             links: BTreeMap::new(),
             next_link: 1,
             muted: BTreeSet::new(),
@@ -152,7 +162,7 @@ impl World {
             Output::Peer(PeerStep::Listen { on, .. }) => self.listens[at] = on,
             Output::Peer(PeerStep::Dial { link, leader, .. }) => {
                 let to = leader.0 as usize - 1;
-                if self.blocked.contains(&to) {
+                if self.blocked.contains(&to) && self.exempt != Some(at) {
                     return;
                 }
                 if !self.listens[to] || self.is_muted(at, to) || self.is_muted(to, at) {
@@ -328,6 +338,35 @@ fn a_learner_leaves_a_leader_that_has_given_up() {
     assert_eq!(world.peers[0].role(), Role::Following);
     world.vote_again(2, 0);
     assert_eq!(world.peers[0].role(), Role::Looking);
+}
+
+#[test]
+fn voters_give_up_an_unreachable_winner_together() {
+    let mut world = with_unreachable_winner();
+    world.run(700);
+    world.vote_again(1, 0);
+    assert_eq!(world.peers[0].role(), Role::Looking);
+}
+
+#[test]
+fn a_winner_that_an_indispensable_voter_cannot_reach_is_replaced() {
+    // A quorum needs both groups, and so servers 1 and 2.
+    let mut config = three_voters();
+    config.groups = vec![(1, vec![Sid(1)]), (2, vec![Sid(2), Sid(3)])];
+    config.weights = [(Sid(1), 1), (Sid(2), 2), (Sid(3), 1)].into();
+    let mut world = World::with_config(&config, None);
+    world.propose(2);
+    world.run(INTERVAL_MS);
+    // Server 3 gets the longest history, so it gives way to nobody.
+    world.muted.extend([(2, 0), (2, 1)]);
+    world.propose(2);
+    world.run(INTERVAL_MS);
+    world.muted.clear();
+    world.blocked.insert(2);
+    world.exempt = Some(1);
+    world.reset_links();
+    world.run(10_000);
+    assert_eq!(world.roles()[..2], [Role::Following, Role::Leading]);
 }
 
 #[test]

@@ -19,14 +19,22 @@ impl Peer {
         &self,
         now_ms: u64,
         from: Sid,
+        was_backer: bool,
         vote: &Notification,
     ) -> Option<Reason> {
         let election = self.election.as_ref().filter(|_| !self.is_serving())?;
         match &self.state {
+            State::Following(_) if !election.is_withdrawal(vote) => None,
+            State::Following(following) if from == following.leader() => {
+                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has given up")
+            }
+            // The voters' connect timeouts differ. Unless they give up together, they avoid the
+            // winner at different times, and it wins again.
             State::Following(following) => {
-                let has_resigned = from == following.leader() && election.is_withdrawal(vote);
-                (has_resigned && !mutant!(ResignedLeaderAwaited))
-                    .then_some("the elected leader has given up")
+                let is_stuck = matches!(following.join_step(), Some(JoinStep::Connecting(_)))
+                    && now_ms >= following.began_ms() + MIN_ATTEMPT_MS;
+                (was_backer && is_stuck)
+                    .then_some("the leader cannot be reached, and another voter has left it")
             }
             State::Leading(leading) => {
                 let can_vote = self.shared.quorum.is_voter(from) && vote.zxid != -1;
@@ -53,15 +61,15 @@ impl Peer {
     pub(super) fn note_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.has_waited_longer(now_ms, MIN_ATTEMPT_MS),
-            State::Following(following) => match following.join_step() {
-                Some(JoinStep::Connecting(_)) => now_ms >= following.began_ms() + MIN_ATTEMPT_MS,
-                // The link has timed out while heartbeats came in over the election port.
-                _ => {
-                    reason == LEADER_TIMED_OUT
-                        && following.is_leased()
-                        && !self.is_out_of_touch(now_ms)
-                }
-            },
+            // A leader announces its epoch once a quorum has connected. So either this server
+            // could not connect, or a voter that the quorum needs.
+            State::Following(following) if !following.is_admitted() => {
+                now_ms >= following.began_ms() + MIN_ATTEMPT_MS
+            }
+            // The link has timed out while heartbeats came in over the election port.
+            State::Following(following) => {
+                reason == LEADER_TIMED_OUT && following.is_leased() && !self.is_out_of_touch(now_ms)
+            }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
         if let Some(leader) = self.upstream().filter(|_| is_unreachable)

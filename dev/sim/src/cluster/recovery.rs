@@ -20,14 +20,9 @@ impl Cluster {
         // With an oracle, no quorum decides who leads. Epochs that end after a few transactions
         // cause one election after the other under load.
         let is_measurable = self.oracle_favours.is_none() && self.options.last_counter == u32::MAX;
-        // As in ZooKeeper, the same unreachable server can win every election of a partial
-        // partition, if its port is blocked as well or if groups make a minority indispensable.
-        let may_repeat = self.hosts.iter().any(|host| host.is_port_blocked)
-            || !self.oracle.config().groups.is_empty();
         if !is_measurable
             || chance.below(STEPS_BETWEEN) >= steps as u64
             || !self.has_connected_quorum()
-            || (self.broken_paths() > 0 && may_repeat)
         {
             return;
         }
