@@ -175,6 +175,8 @@ pub struct Member {
     /// Steps for the world to carry out.
     pub peer_steps: Vec<PeerStep>,
     pub is_serving: bool,
+    /// The base of its lease at the last tick. The core notices a lost quorum only by these.
+    pub ticked_base_ms: u64,
     /// Whether clients that were here before are still connected, with or without a leader.
     pub keeps_clients: bool,
     /// The number of snapshots finished in this life.
@@ -296,6 +298,7 @@ impl Member {
             events: Vec::new(),
             peer_steps: Vec::new(),
             is_serving: false,
+            ticked_base_ms: 0,
             keeps_clients: false,
             snapshots: 0,
             remembers_at_ms: now.mono_ms + REMEMBERED_EACH_MS,
@@ -479,6 +482,7 @@ impl Member {
     /// Notes that time has passed.
     pub fn tick(&mut self, now: Now) {
         if self.core.next_timer_ms().is_some_and(|at| at <= now.mono_ms) {
+            self.ticked_base_ms = self.peer().lease_base_ms();
             self.handle(now, vec![Input::Tick]);
         }
         if now.mono_ms >= self.remembers_at_ms {

@@ -70,7 +70,7 @@ impl Cluster {
             return;
         }
         // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.
-        let base_ms = member.peer().lease_base_ms();
+        let base_ms = member.peer().lease_base_ms().min(member.ticked_base_ms);
         let lacked_quorum = lifetimes.note_lease(now.mono_ms, base_ms);
         for (session, timeout_ms) in member.living() {
             if lacked_quorum {
