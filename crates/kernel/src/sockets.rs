@@ -1,12 +1,12 @@
 //! Options and addresses of sockets that not every system has.
 
-pub use calls::{SEND_FLAGS, abstract_address, limit_unacknowledged};
+pub use calls::{SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged};
 
 #[cfg(linux_calls)]
 mod calls {
     use rustix::net::{SendFlags, sockopt};
     use std::io;
-    use std::os::fd::AsFd;
+    use std::os::fd::{AsFd, AsRawFd as _};
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::SocketAddr;
     use std::time::Duration;
@@ -23,6 +23,27 @@ mod calls {
         // The kernel takes a signed number.
         let limit_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).cast_unsigned();
         Ok(sockopt::set_tcp_user_timeout(socket, limit_ms)?)
+    }
+
+    /// Makes TCP retransmit at least once a second, the lowest limit that Linux accepts. It then
+    /// runs out of retries after about 15 s, unless [`limit_unacknowledged`] sets another time.
+    ///
+    /// # Errors
+    /// Linux is older than 6.15, or the descriptor is no TCP socket.
+    pub fn limit_backoff(socket: impl AsFd) -> io::Result<()> {
+        const TCP_RTO_MAX_MS: libc::c_int = 44;
+        let limit_ms: libc::c_int = 1000;
+        // SAFETY: `socket` keeps the descriptor open, and the call only reads `limit_ms`.
+        let result = unsafe {
+            libc::setsockopt(
+                socket.as_fd().as_raw_fd(),
+                libc::IPPROTO_TCP,
+                TCP_RTO_MAX_MS,
+                (&raw const limit_ms).cast(),
+                size_of_val(&limit_ms) as libc::socklen_t,
+            )
+        };
+        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
     /// Returns the address of a local socket that has a name, but no file.
@@ -54,6 +75,14 @@ mod calls {
         Ok(())
     }
 
+    /// Leaves the retransmission interval to the system.
+    ///
+    /// # Errors
+    /// Always `Unsupported`.
+    pub fn limit_backoff(_socket: impl AsFd) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// Returns no address, since local sockets need a file.
     ///
     /// # Errors
@@ -78,6 +107,14 @@ mod tests {
         drop(theirs);
         let error = rustix::net::send(&ours, b"x", SEND_FLAGS).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::BrokenPipe);
+    }
+
+    #[test]
+    #[cfg(linux_calls)]
+    fn the_backoff_is_limited_if_the_kernel_has_the_option() {
+        let has_option = std::path::Path::new("/proc/sys/net/ipv4/tcp_rto_max_ms").exists();
+        let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert_eq!(limit_backoff(&socket).is_ok(), has_option);
     }
 
     #[test]

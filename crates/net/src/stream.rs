@@ -3,7 +3,7 @@
 use crate::protected::{Protected, Protection};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_unacknowledged};
+use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_backoff, limit_unacknowledged};
 use rustix::net::{RecvFlags, SendAncillaryBuffer};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
@@ -129,6 +129,16 @@ impl Stream {
     /// would try for a quarter of an hour.
     pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
         limit_unacknowledged(&self.socket.0, patience)
+    }
+
+    /// Makes the connection resume within a second after an outage, where the system supports that.
+    /// TCP's backoff can otherwise double the outage. Call it before [`Self::set_patience`].
+    pub fn limit_backoff(&self) -> io::Result<()> {
+        match limit_backoff(&self.socket.0) {
+            // Faster retries must not break the connection sooner than the system's default does.
+            Ok(()) => self.set_patience(Duration::from_secs(15 * 60)),
+            Err(_) => Ok(()),
+        }
     }
 
     /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused

@@ -23,6 +23,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub struct SocketOptions {
     pub keep_alive: bool,
+    /// Whether TCP retransmits at least once a second.
+    pub limits_backoff: bool,
     /// Sent bytes that are not acknowledged for this long break the connection; `None` leaves that
     /// to the system, which waits for a quarter of an hour.
     pub acknowledge_within: Option<Duration>,
@@ -45,6 +47,9 @@ impl Connection {
         options: SocketOptions,
     ) -> io::Result<Self> {
         stream.socket().set_client_options(options.keep_alive)?;
+        if options.limits_backoff {
+            stream.socket().limit_backoff()?;
+        }
         if let Some(limit) = options.acknowledge_within {
             stream.socket().set_patience(limit)?;
         }

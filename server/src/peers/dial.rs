@@ -156,6 +156,25 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         self.advance(registry, to, now_ms);
     }
 
+    /// Repeats the oldest attempt of a dial on a second socket, which replaces the last such one.
+    /// TCP sends a lost SYN again only after a second or more. The first socket stays, since the
+    /// path may just be slow.
+    pub fn repeat(&mut self, registry: &Registry, to: K, now_ms: u64) {
+        let is_due = |dial: &&mut Dial| dial.untried.is_empty() && dial.next_at_ms <= now_ms;
+        let Some(dial) = self.dials.get_mut(&to).filter(is_due) else { return };
+        let Some(&Attempt { candidate, deadline_ms, .. }) = dial.attempts.first() else { return };
+        dial.next_at_ms = now_ms + self.options.next_address_ms;
+        if let Some(at @ 1..) = dial.attempts.iter().rposition(|it| it.candidate == candidate) {
+            dial.attempts.remove(at).connection.close(registry);
+        }
+        // An error is reported when the first socket fails.
+        if let Ok(connection) =
+            connect(registry, candidate.address, self.tokens.next(), self.options.socket)
+        {
+            dial.attempts.push(Attempt { candidate, connection, deadline_ms });
+        }
+    }
+
     /// Ends a dial without an event.
     pub fn cancel(&mut self, registry: &Registry, to: K) {
         let dial = self.dials.remove(&to);
@@ -298,16 +317,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             };
             dial.next_at_ms = now_ms + self.options.next_address_ms;
             let address = candidate.address;
-            let begun = Transport::connect(address).and_then(|stream| {
-                Connection::register(
-                    registry,
-                    stream,
-                    address,
-                    self.tokens.next(),
-                    self.options.socket,
-                )
-            });
-            match begun {
+            match connect(registry, address, self.tokens.next(), self.options.socket) {
                 Ok(connection) => {
                     return dial.attempts.push(Attempt { candidate, connection, deadline_ms });
                 }
@@ -345,6 +355,15 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 }
 
+fn connect(
+    registry: &Registry,
+    address: SocketAddr,
+    token: Token,
+    options: SocketOptions,
+) -> io::Result<Connection> {
+    Connection::register(registry, Transport::connect(address)?, address, token, options)
+}
+
 impl<K: Copy> DialEvent<K> {
     fn to(&self) -> K {
         match self {
@@ -353,5 +372,34 @@ impl<K: Copy> DialEvent<K> {
             | Self::NotResolved { to, .. }
             | Self::Unreachable { to } => *to,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_net::mio::Poll;
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_repeated_attempt_replaces_the_last_repetition_and_keeps_the_first_socket() {
+        let (poll, listener) = (Poll::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let socket =
+            SocketOptions { keep_alive: false, limits_backoff: true, acknowledge_within: None };
+        let attempts = Attempts::SideBySide { limit_ms: 5000 };
+        let mut dialer = Dialer::new(
+            DialOptions { attempts, next_address_ms: 250, socket },
+            Tokens::of_range(0),
+        );
+        let port = listener.local_addr().unwrap().port();
+        dialer.dial(poll.registry(), 1, vec![HostPort { host: "127.0.0.1".into(), port }], 0);
+        for (now_ms, expected) in [(100, &[1][..]), (300, &[1, 2]), (400, &[1, 2]), (600, &[1, 3])]
+        {
+            dialer.repeat(poll.registry(), 1, now_ms);
+            let tokens = dialer.dials[&1].attempts.iter().map(|it| it.connection.token.0);
+            assert_eq!(tokens.collect::<Vec<_>>(), expected);
+        }
+        dialer.tick(poll.registry(), 5000);
+        assert!(!dialer.is_dialing(1));
     }
 }

@@ -185,8 +185,11 @@ impl ElectionLinks {
         let opening_limit_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
         // A host behind a dead router must not hold up the next election.
         let acknowledge_within = Some(Duration::from_millis(opening_limit_ms.max(1000)));
-        let socket =
-            SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within };
+        let socket = SocketOptions {
+            keep_alive: ensemble.options.tcp_keep_alive,
+            limits_backoff: ensemble.options.leader_silence_ms > 0,
+            acknowledge_within,
+        };
         let dial = DialOptions {
             attempts: Attempts::SideBySide { limit_ms: ensemble.options.cnx_timeout_ms.into() },
             next_address_ms: NEXT_ADDRESS_MS,
@@ -305,7 +308,7 @@ impl ElectionLinks {
                 remote.beat_dial_ms = now_ms + BEAT_DIAL_MS;
                 self.dial(registry, beat.to(), now_ms);
             }
-            return;
+            return self.dialer.repeat(registry, beat.to(), now_ms);
         };
         if let Some(link) =
             self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0)

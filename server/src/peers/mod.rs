@@ -175,8 +175,11 @@ impl Peers {
             handshakes.set_hosts(ensemble.hosts());
             handshakes
         });
-        let socket =
-            SocketOptions { keep_alive: ensemble.options.tcp_keep_alive, acknowledge_within: None };
+        let socket = SocketOptions {
+            keep_alive: ensemble.options.tcp_keep_alive,
+            limits_backoff: ensemble.options.leader_silence_ms > 0,
+            acknowledge_within: None,
+        };
         let dial =
             DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
         let listen = ListenOptions {
