@@ -58,7 +58,7 @@ pub enum Outage {
     Unknown,
     /// A quorum does not hear the leader either. New clients wait, since no server is better off.
     Shared,
-    /// It hears neither a leader nor a quorum. It refuses all new clients, and closes each
+    /// It hears neither a leader nor a quorum. It refuses new clients, and closes each
     /// connection at [`failover_ms`].
     Isolated,
 }

@@ -38,7 +38,7 @@ impl Front {
             warn!("Closing the connection from {peer}: its first frame is no connect request");
             return Flow::Drop;
         };
-        let admission = self.admission(context.now, self.negotiate(request.time_out));
+        let admission = self.admission(context.now, self.negotiate(request.time_out), bytes);
         if admission == Admission::Refused {
             if let Some(more) = self.gates.out_of_touch.pass(context.now.mono_ms) {
                 info!(

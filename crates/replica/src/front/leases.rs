@@ -9,6 +9,8 @@ use crate::inbox::Service;
 use crate::request::Now;
 use log::warn;
 use oxkeeper_proto::mutant;
+use oxkeeper_proto::records::ConnectRequest;
+use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, Outage, UNLIMITED};
 use std::sync::Arc;
@@ -18,9 +20,11 @@ const STALE_INTERVAL_MS: u64 = 10;
 /// How often any other one is read at least, milliseconds. One that is switched on meanwhile is
 /// still fresh then.
 const FRESH_INTERVAL_MS: u64 = 1000;
-/// How long new clients wait for the first lease of a role or after a shared outage,
+/// How long new clients wait for the first lease of a role, or after a shared outage or a pause,
 /// milliseconds.
 const FIRST_LEASE_MS: u64 = 1000;
+/// A lease that is read this much too late shows that the process was paused, milliseconds.
+const MIN_PAUSE_MS: u64 = 250;
 
 /// The lease as a front has read it last. Times are milliseconds of the monotonic clock.
 pub(super) struct LeaseView {
@@ -61,9 +65,45 @@ impl LeaseView {
         }
     }
 
+    fn admission(
+        &self,
+        now: Now,
+        service: Service,
+        timeout_ms: i32,
+        is_returning: bool,
+    ) -> Admission {
+        if self.is_last_resort(now, timeout_ms) && is_returning {
+            Admission::Waits
+        } else if self.outage == Outage::Isolated {
+            Admission::Refused
+        } else if service != Service::Full || self.covers(now, timeout_ms) {
+            Admission::Admitted
+        } else if now.mono_ms < self.first_until_ms || self.was_paused(now) {
+            Admission::Waits
+        } else {
+            Admission::Refused
+        }
+    }
+
+    fn was_paused(&self, now: Now) -> bool {
+        now.mono_ms.saturating_sub(self.due_ms) >= MIN_PAUSE_MS
+    }
+
     /// Returns whether a client with this timeout may be answered until the lease is read again.
     fn covers(&self, now: Now, timeout_ms: i32) -> bool {
         self.age_ms(now) < lease::answer_ms(timeout_ms.unsigned_abs().into())
+    }
+
+    /// Returns whether a client that the outage has disconnected is best off waiting here.
+    ///
+    /// The time for a failover is over, so it has probably found no server with a quorum. Curator
+    /// gives up one timeout after the disconnect, and a refused client sleeps for up to two seconds,
+    /// in which it would miss the end of the outage.
+    fn is_last_resort(&self, now: Now, timeout_ms: i32) -> bool {
+        let timeout_ms = timeout_ms.unsigned_abs().into();
+        let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_ms(timeout_ms) + timeout_ms;
+        // A revoked lease has the base 0.
+        self.base_ms != 0 && ages_ms.contains(&self.age_ms(now))
     }
 
     /// Returns the age that the base will have at the next look, so that deadlines are met early
@@ -81,6 +121,10 @@ pub(super) enum Admission {
     Waits,
     /// The member is out of touch, so the client is better off at another one.
     Refused,
+}
+
+fn is_returning(request: &[u8]) -> bool {
+    ConnectRequest::read(&mut Reader::new(request)).is_ok_and(|request| request.session_id != 0)
 }
 
 impl Front {
@@ -103,16 +147,9 @@ impl Front {
         self.lease.was_stale && self.flow.send_wait(slot).is_some()
     }
 
-    pub(super) fn admission(&self, now: Now, timeout_ms: i32) -> Admission {
-        if self.lease.outage == Outage::Isolated {
-            Admission::Refused
-        } else if self.service != Service::Full || self.lease.covers(now, timeout_ms) {
-            Admission::Admitted
-        } else if now.mono_ms < self.lease.first_until_ms {
-            Admission::Waits
-        } else {
-            Admission::Refused
-        }
+    /// Decides on a connect request, whose negotiated timeout is given.
+    pub(super) fn admission(&self, now: Now, timeout_ms: i32, request: &[u8]) -> Admission {
+        self.lease.admission(now, self.service, timeout_ms, is_returning(request))
     }
 
     /// Reads the lease if that is due, and holds, releases or closes connections.
@@ -134,8 +171,9 @@ impl Front {
         let is_stale = age_ms >= LEAST_ANSWER_MS;
         view.outage =
             view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
-        if view.outage == Outage::Shared {
-            // The renewal follows a round trip after the leader is heard again.
+        // The renewal follows a round trip after the leader is heard again, or after a pause of
+        // this process, during which clients may have queued up on its port.
+        if view.outage == Outage::Shared || view.was_paused(now) {
             view.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
         }
         let is_isolated = view.outage == Outage::Isolated;
@@ -158,7 +196,11 @@ impl Front {
                 Stage::Opening => true,
                 Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
                 Stage::Closing if self.flow.send_wait(slot).is_some() => true,
-                Stage::Waiting => is_isolated,
+                Stage::Waiting => {
+                    is_isolated
+                        && !(self.lease.is_last_resort(now, connection.timeout_ms)
+                            && connection.request.as_deref().is_some_and(is_returning))
+                }
                 Stage::Closing | Stage::Free | Stage::Connect => false,
             };
             if !is_leased || connection.is_ended {
@@ -200,6 +242,34 @@ impl Front {
                      use longer session timeouts{more}"
                 );
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission::{Refused, Waits};
+    use super::*;
+
+    fn admission(view: &LeaseView, age_ms: u64, is_returning: bool) -> Admission {
+        let now = Now { mono_ms: view.base_ms + age_ms, wall_ms: 0 };
+        view.admission(now, Service::Full, 4000, is_returning)
+    }
+
+    #[test]
+    fn a_client_that_found_no_other_server_waits_for_the_end_of_an_outage() {
+        let view = LeaseView { base_ms: 1000, outage: Outage::Isolated, ..LeaseView::default() };
+        let returning = [3900, 4000, 6600, 6700].map(|age_ms| admission(&view, age_ms, true));
+        assert_eq!(returning, [Refused, Waits, Waits, Refused]);
+        assert_eq!(admission(&view, 5000, false), Refused);
+        assert_eq!(admission(&LeaseView { base_ms: 0, ..view }, 5000, true), Refused);
+    }
+
+    #[test]
+    fn a_client_that_arrived_during_a_pause_waits_for_the_renewal() {
+        for (due_ms, expected) in [(2000, Waits), (4000, Refused)] {
+            let view = LeaseView { base_ms: 1000, due_ms, ..LeaseView::default() };
+            assert_eq!(admission(&view, 3000, false), expected);
         }
     }
 }

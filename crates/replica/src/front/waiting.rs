@@ -84,7 +84,8 @@ impl Front {
             let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else {
                 continue;
             };
-            if self.admission(now, timeout_ms) == Admission::Waits {
+            let request = self.connections[id.slot as usize].request.as_deref().unwrap_or_default();
+            if self.admission(now, timeout_ms, request) == Admission::Waits {
                 self.lobby.waiting.push_back(id);
                 continue;
             }
