@@ -31,6 +31,17 @@ pub struct Entry {
     pub stored: u64,
 }
 
+/// Tells a file or directory from another one with the same name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Identity {
+    /// The file system.
+    pub device: u64,
+    /// The inode number, which a later file may get again.
+    pub inode: u64,
+    /// The birth time, if the file system has one.
+    pub created: Option<std::time::SystemTime>,
+}
+
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -86,6 +97,11 @@ pub trait Disk: Send + Sync {
     /// Locks the file at `path`, which is created if needed; `None` if another process holds it.
     /// Where locks do not work, the result has a [`Lock::warning`] and excludes nobody.
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>>;
+
+    /// Identifies a file or directory. By default all of them look alike.
+    fn identity(&self, path: &Path) -> io::Result<Identity> {
+        self.exists(path)?.then(Identity::default).ok_or(io::ErrorKind::NotFound.into())
+    }
 
     /// Reads a whole small file, such as an epoch file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -262,6 +278,11 @@ impl Disk for RealDisk {
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
         path.try_exists()
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Identity> {
+        let file = fs::metadata(path)?;
+        Ok(Identity { device: file.dev(), inode: file.ino(), created: file.created().ok() })
     }
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {

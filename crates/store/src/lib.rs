@@ -16,6 +16,7 @@ mod chunk;
 mod copy_ahead;
 pub mod disk;
 pub mod epochs;
+pub mod integrity;
 pub mod log_ahead;
 pub mod log_bytes;
 pub mod log_directory;

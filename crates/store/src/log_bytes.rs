@@ -123,6 +123,11 @@ impl LogFile {
         Self { begin: offset.map_or(self.begin, |offset| offset as usize), ..self }
     }
 
+    /// Ends at this offset.
+    pub(crate) fn until(self, end: Option<u64>) -> Self {
+        Self { length: end.map_or(self.length, |end| self.length.min(end as usize)), ..self }
+    }
+
     /// The bytes to read.
     pub fn length(&self) -> u64 {
         self.length as u64

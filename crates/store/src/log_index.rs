@@ -5,6 +5,7 @@
 //! The logs themselves are noted, too: one that somebody removes between two others would leave a
 //! hole that no zxid shows.
 
+use crate::integrity::KnownLog;
 use crate::recovery::needed_from;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;
@@ -30,8 +31,9 @@ pub struct Waypoint {
 #[derive(Debug, Default)]
 struct Notes {
     places: VecDeque<Waypoint>,
-    /// The zxids in the names of the logs.
-    logs: VecDeque<Zxid>,
+    logs: VecDeque<KnownLog>,
+    /// The log that is being created.
+    announced: Option<Zxid>,
 }
 
 /// Places and logs; clones share them.
@@ -53,26 +55,61 @@ impl LogIndex {
         push(&mut self.lock().places, place);
     }
 
+    /// Notes a log before its file exists, so that the file is never taken for somebody else's.
+    pub fn announce(&self, log: Zxid) {
+        self.lock().announced = Some(log);
+    }
+
     /// Notes a log behind all others.
-    pub fn begin_log(&self, log: Zxid) {
-        let logs = &mut self.lock().logs;
-        if logs.back() != Some(&log) {
-            push(logs, log);
+    pub(crate) fn begin_log(&self, log: KnownLog) {
+        let notes = &mut *self.lock();
+        if notes.logs.back().is_some_and(|newest| newest.first == log.first) {
+            notes.logs.pop_back();
+        }
+        push(&mut notes.logs, log);
+        notes.announced = None;
+    }
+
+    /// Notes where the newest log ends; see [`KnownLog::set_end`].
+    pub fn set_end(&self, last: Option<Zxid>, end: u64, size: u64) {
+        if let Some(log) = self.lock().logs.back_mut() {
+            log.set_end(last, end, size);
         }
     }
 
-    /// The logs from the one on that holds what follows `base`, as far as they are known.
-    pub fn logs_behind(&self, base: Zxid) -> Vec<Zxid> {
+    /// Returns the known logs that may hold transactions after `base`.
+    pub(crate) fn needed(&self, base: Zxid) -> Vec<KnownLog> {
         let logs = &self.lock().logs;
-        let from = needed_from(logs.iter().copied(), base);
-        logs.range(from..).copied().collect()
+        let from = needed_from(logs.iter().map(|log| log.first), base);
+        logs.range(from..).filter(|log| !log.is_covered_by(base)).cloned().collect()
+    }
+
+    pub(crate) fn newest(&self) -> Option<KnownLog> {
+        self.lock().logs.back().cloned()
+    }
+
+    pub(crate) fn find(&self, first: Zxid) -> Option<KnownLog> {
+        self.lock().logs.iter().rfind(|log| log.first == first).cloned()
+    }
+
+    /// Returns whether a log is known, is being created, or is too old to be remembered.
+    pub fn may_own(&self, first: Zxid) -> bool {
+        let Notes { logs, announced, .. } = &*self.lock();
+        *announced == Some(first)
+            || logs.iter().any(|log| log.first == first)
+            || (logs.len() == MOST_PLACES && first < logs[0].first)
+    }
+
+    /// Forgets a log and all earlier ones.
+    pub fn forget_through(&self, first: Zxid) {
+        self.lock().logs.retain(|log| log.first > first);
     }
 
     /// Forgets what lies behind a zxid.
     pub fn cut(&self, zxid: Zxid) {
         let notes = &mut *self.lock();
         notes.places.retain(|place| place.zxid <= zxid);
-        notes.logs.retain(|log| *log <= zxid);
+        notes.logs.retain(|log| log.first <= zxid);
     }
 
     /// Forgets everything: other logs take the place of these.

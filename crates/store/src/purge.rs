@@ -23,6 +23,7 @@ impl Store {
     pub fn note_verified(&mut self, file: &snapshot::SnapshotFile) {
         self.read_back.insert((file.name.clone(), file.size_bytes), true);
         self.own.insert((file.name.clone(), file.size_bytes));
+        self.note_base(&file.name);
     }
 
     /// Returns a snapshot that [`Store::purge`] would have to verify. To avoid a long lock, verify

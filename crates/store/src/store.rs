@@ -5,6 +5,7 @@ use crate::adopt::finish_adopting;
 use crate::copy_ahead::CopyAhead;
 use crate::disk::{DiskRef, Entry, Lock, OpenMode};
 use crate::epochs::EpochFiles;
+use crate::integrity::Inventory;
 use crate::log_bytes::LogFile;
 use crate::log_directory::{LogDirectory, Mismatch};
 use crate::log_format::scan_bytes;
@@ -132,7 +133,8 @@ pub struct Store {
     logged: Logged,
     pub(crate) index: LogIndex,
     epochs: EpochFiles,
-    _locks: Vec<Lock>,
+    pub(crate) inventory: Inventory,
+    pub(crate) locks: Vec<Lock>,
 }
 
 impl Store {
@@ -271,11 +273,14 @@ impl Store {
             index: LogIndex::default(),
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
                 .with(log_directory),
-            _locks: locks,
+            inventory: Inventory::default(),
+            locks,
         };
         places.into_iter().for_each(|place| store.index.note(place));
-        store.note_logs().map_err(|error| OpenError::Io(logs.clone(), error))?;
-        store.logged.logs = store.index.logs_behind(Zxid::ZERO);
+        store
+            .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
+            .map_err(|error| OpenError::Io(logs.clone(), error))?;
+        store.logged.logs = store.index.needed(Zxid::ZERO).iter().map(|log| log.first).collect();
         if let Some(snapshot) = &snapshot
             && let Ok(file) = disk.open(&snapshots.join(&snapshot.name), OpenMode::Read)
         {
@@ -323,6 +328,7 @@ impl Store {
         zxid: Zxid,
         compression: Compression,
     ) -> io::Result<SnapshotWriter> {
+        self.inventory.later_snapshots().insert(zxid);
         SnapshotWriter::create(&self.disk, &self.directories.snapshots(), zxid, compression)
     }
 
@@ -363,7 +369,7 @@ impl Store {
         Ok(self.newest_snapshot_file(|_| true)?.map_or(0, |(_, entry)| entry.size))
     }
 
-    fn newest_snapshot_file(
+    pub(crate) fn newest_snapshot_file(
         &self,
         counts: impl Fn(&Entry) -> bool,
     ) -> io::Result<Option<(Zxid, Entry)>> {
@@ -384,25 +390,16 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns the first zxid of a log that is missing although this process has written or found
-    /// it, and a start would need it.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn lost_log(&self) -> io::Result<Option<Zxid>> {
-        let base = self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid);
-        Ok(self.logs_and_lost(base)?.1)
-    }
-
     /// Lists the logs, and finds the first one behind `base` that is known and no longer there.
     fn logs_and_lost(&self, base: Zxid) -> io::Result<(Vec<NamedLog>, Option<Zxid>)> {
         // The index is asked first. The writer of the log runs meanwhile, and creates a file before
         // it tells the index. In the other order, a log that begins between the two steps would be
         // known and not listed, and so pass for lost.
-        let known = self.index.logs_behind(base);
+        let known = self.index.needed(base);
         let logs = self.logs()?;
-        let lost = known.into_iter().find(|log| logs.iter().all(|(zxid, _)| zxid != log));
-        Ok((logs, lost))
+        let lost =
+            known.iter().map(|log| log.first).find(|log| logs.iter().all(|(zxid, _)| zxid != log));
+        Ok((logs, lost.or(self.inventory.gap_after(base))))
     }
 
     /// Returns the transactions behind a zxid, those that are not fsynced included. They are
@@ -562,12 +559,6 @@ impl Store {
         Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
     }
 
-    /// Tells the index which logs exist, so that [`Store::lost_log`] notices when one disappears.
-    pub(crate) fn note_logs(&self) -> io::Result<()> {
-        self.logs()?.iter().for_each(|(zxid, _)| self.index.begin_log(*zxid));
-        Ok(())
-    }
-
     /// Returns the finished logs in order.
     pub(crate) fn logs(&self) -> io::Result<Vec<NamedLog>> {
         let mut logs: Vec<NamedLog> = self
@@ -693,7 +684,7 @@ fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenErr
     Ok(())
 }
 
-fn lock(disk: &DiskRef, directory: &Path) -> Result<Lock, OpenError> {
+pub(crate) fn lock(disk: &DiskRef, directory: &Path) -> Result<Lock, OpenError> {
     match disk.lock(&directory.join(names::LOCK)) {
         Ok(Some(lock)) => Ok(lock),
         Ok(None) => Err(OpenError::InUse(directory.to_owned())),

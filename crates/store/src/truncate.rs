@@ -13,6 +13,8 @@ use std::io;
 
 /// The changes that make a history end with a transaction.
 struct Truncation {
+    /// The name of the snapshot on which the remaining history builds.
+    base: String,
     /// The snapshots after the transaction, oldest first.
     later_snapshots: Vec<(Zxid, String)>,
     /// The logs that begin after it, oldest first.
@@ -39,7 +41,8 @@ impl Store {
     /// or has another transaction with its zxid. Nothing has changed then, and the caller must ask
     /// for a snapshot. After any other error the files may be half truncated.
     pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
-        let Truncation { later_snapshots, later_logs, last_record } = self.plan_truncation(to)?;
+        let Truncation { base, later_snapshots, later_logs, last_record } =
+            self.plan_truncation(to)?;
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
         let log_error = |error| OpenError::Io(logs.clone(), error);
@@ -68,14 +71,18 @@ impl Store {
         // 3. Shorten the last log, which would also have left a hole while later logs existed. The
         // new length must be durable before the leader's transactions go into a new file, or a
         // power cut would bring the old tail back in front of them.
+        self.index.cut(to.zxid);
         if let Some(LastRecord { log, end, .. }) = last_record {
-            let file = self.disk.open(&logs.join(log), OpenMode::ReadWrite).map_err(log_error)?;
+            let file = self.disk.open(&logs.join(&log), OpenMode::ReadWrite).map_err(log_error)?;
             file.set_size(end).map_err(log_error)?;
             file.sync_data().map_err(log_error)?;
+            if self.index.newest().map(|newest| newest.first) == names::log_zxid(&log) {
+                self.index.set_end(Some(to.zxid), end, end);
+            }
         }
 
         self.last = Some(to.zxid);
-        self.index.cut(to.zxid);
+        self.note_base(&base);
         Ok(())
     }
 
@@ -103,7 +110,7 @@ impl Store {
         // The remaining history needs an intact snapshot to start from. The leader is waiting, so
         // verification stops at the first one.
         let is_intact = |name: &str| snapshot::verify(&self.disk, &directory.join(name)).is_ok();
-        let Some(&(base, _)) = earlier.iter().rfind(|(_, name)| is_intact(name)) else {
+        let Some((base_zxid, base)) = earlier.into_iter().rfind(|(_, name)| is_intact(name)) else {
             return refuse("there is no snapshot at or below it");
         };
 
@@ -116,11 +123,11 @@ impl Store {
         };
         // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
         match &last_record {
-            None if base != zxid => refuse("it is not there"),
+            None if base_zxid != zxid => refuse("it is not there"),
             Some(ours) if ours.mark.differs(to.mark) => {
                 refuse("the leader has another transaction there")
             }
-            _ => Ok(Truncation { later_snapshots, later_logs, last_record }),
+            _ => Ok(Truncation { base, later_snapshots, later_logs, last_record }),
         }
     }
 

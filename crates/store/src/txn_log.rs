@@ -12,6 +12,7 @@ pub use zero_ahead::ZeroAhead;
 
 use crate::atomic_file::write_atomically;
 use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_no_space};
+use crate::integrity::KnownLog;
 use crate::log_directory::{LogDirectory, Logs};
 use crate::log_format::{
     FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
@@ -310,6 +311,7 @@ impl TxnLog {
         } else {
             records_end
         };
+        self.index.announce(first);
         let prepared = self.take_next(&path, size, records_end);
         let (disk, buffer, force_sync) = (&self.disk, &mut self.buffer, self.options.force_sync);
         let make = || -> io::Result<FileRef> {
@@ -337,7 +339,7 @@ impl TxnLog {
         match make() {
             Ok(file) => {
                 log::info!("Creating new log file: {}", names::log_name(first));
-                self.index.begin_log(first);
+                self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
                 size = size.max(filled);
                 self.current = Some(Current {
                     file,
@@ -497,6 +499,7 @@ impl TxnLog {
         );
         current.durable_position = current.position;
         self.last_durable = self.last;
+        self.index.set_end(self.last, current.position, current.size);
         let synced = Synced { through: self.last_durable, file_bytes: current.size };
         if self.options.size_limit_bytes.is_some_and(|limit| current.size > limit) {
             self.leave_file();

@@ -1,0 +1,115 @@
+//! The full check: reads the files as a start would, while the server writes them.
+
+use super::{Damage, Defect, Part};
+use crate::disk::DiskRef;
+use crate::epochs::EpochFiles;
+use crate::log_bytes::LogFile;
+use crate::log_directory::LogDirectory;
+use crate::recovery::{History, OpenError, examine, needed_from};
+use crate::store::{Directories, Store};
+use crate::{names, snapshot};
+use oxkeeper_proto::Zxid;
+use std::io;
+use std::sync::{Mutex, PoisonError};
+
+/// Verifies the checksums of the needed files, and returns [`Store::check`] with the outcome. The
+/// store is not locked while they are read.
+///
+/// # Errors
+/// A start would load a file that somebody else has put there, or the check is inconclusive.
+pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
+    let lock = || store.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        let mut locked = lock();
+        locked.inventory.corrupt.clear();
+        let found = locked.check()?;
+        let Some(base) = locked.inventory.base.clone().filter(|_| found.is_empty()) else {
+            return Ok(found);
+        };
+        locked.refuse_later_files()?;
+        let Store { disk, directories, index, inventory, .. } = &*locked;
+        let (disk, directories, index) = (disk.clone(), directories.clone(), index.clone());
+        let generation = inventory.generation;
+        drop(locked);
+
+        let mut corrupt = Vec::new();
+        if let Some(defect) = Defect::of(snapshot::verify(&disk, &base.path).map(|_| true))? {
+            corrupt.push(Damage { path: base.path, defect, part: Part::Snapshot(base.zxid) });
+        }
+        let (known, newest) = (index.needed(base.zxid), index.newest().unwrap_or_default());
+        let mut logs = needed_logs(&disk, &directories, base.zxid)?;
+        let mut history = read_logs(&disk, &directories, base.zxid, &logs, None);
+        if history.is_err() && index.newest().is_some_and(|now| now.last != newest.last) {
+            // Appends that overtake the reader can look like corruption. Read only what was synced.
+            logs.retain(|log| Some(*log) <= newest.last || *log < newest.first);
+            let end = newest.end.map(|end| (newest.first, end));
+            history = read_logs(&disk, &directories, base.zxid, &logs, end);
+        }
+        // Recovery takes a corrupt last record for an interrupted write, but we have synced it.
+        let is_complete = history.map(|history| {
+            let has = |zxid| history.epochs.iter().any(|it| (it.0..=it.1).contains(&zxid));
+            known.iter().filter_map(|log| log.last).all(|last| last <= base.zxid || has(last))
+        });
+        // A start needs these logs as one chain, so they are replaced together.
+        if let Some(defect) = Defect::of(is_complete)? {
+            corrupt.extend(logs.into_iter().map(|log| Damage {
+                path: directories.logs().join(names::log_name(log)),
+                defect: defect.clone(),
+                part: Part::Log(log),
+            }));
+        }
+
+        // A purge or a leader may have removed files that are no longer needed.
+        let mut locked = lock();
+        if corrupt.is_empty() || locked.inventory.generation == generation {
+            locked.inventory.corrupt = corrupt;
+            return locked.check();
+        }
+    }
+}
+
+/// Verifies the files of a server that runs in another process. This misses a loss that only that
+/// server could know of, and its appends can cause a false error.
+///
+/// # Errors
+/// Why a start on these files would fail or lose transactions.
+pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<()> {
+    let directory = directories.snapshots();
+    let committed = EpochFiles::new(disk, &directory, None).last_committed();
+    let snapshots = disk.list(&directory)?.into_iter();
+    let newest = snapshots.filter_map(|it| Some((names::snapshot_zxid(&it.name)?, it.name))).max();
+    let (base, name) = newest.ok_or_else(|| io::Error::other("there is no snapshot"))?;
+    snapshot::verify(disk, &directory.join(&name))
+        .map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+    let logs = needed_logs(disk, directories, base)?;
+    let last = read_logs(disk, directories, base, &logs, None)?.last;
+    match committed.max(logs.last().copied()).filter(|reached| *reached > last) {
+        Some(zxid) => Err(io::Error::other(format!("they end at zxid {last}, before {zxid}"))),
+        None => Ok(()),
+    }
+}
+
+/// Lists the logs that a start would read after a snapshot.
+fn needed_logs(disk: &DiskRef, directories: &Directories, base: Zxid) -> io::Result<Vec<Zxid>> {
+    let mut logs = LogDirectory::new(disk, directories).logs()?;
+    Ok(logs.split_off(needed_from(logs.iter().copied(), base)))
+}
+
+/// Examines logs, and one of them only up to the offset in `end`.
+fn read_logs(
+    disk: &DiskRef,
+    directories: &Directories,
+    base: Zxid,
+    logs: &[Zxid],
+    end: Option<(Zxid, u64)>,
+) -> io::Result<History> {
+    let open = |log: &Zxid| {
+        let file = LogFile::open(disk, &directories.logs(), &names::log_name(*log))?;
+        Ok(file.until(end.filter(|(of, _)| of == log).map(|(_, end)| end)))
+    };
+    let files = logs.iter().map(open).collect::<io::Result<Vec<_>>>()?;
+    examine(base, &[], &files).map_err(|error| match error {
+        OpenError::Damaged(damaged) => io::Error::other(damaged.reason),
+        error => io::Error::other(error),
+    })
+}
