@@ -46,6 +46,7 @@ tests:
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="sequence-counter"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="version-counter"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="member-outside"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="files-damaged"}', values: "1x40" }
       - { series: 'oxkeeper_limit_left_seconds{job="zookeeper", instance="a", kind="disk-low"}', values: "9000-30x40" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -54,6 +55,7 @@ tests:
           - { labels: '{alertname="ZooKeeperMemberDown"}', value: 1 }
           - { labels: '{alertname="ZooKeeperNotServing"}', value: 1 }
           - { labels: '{alertname="ZooKeeperDiskFull"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperFilesDamaged"}', value: 1 }
           - { labels: '{alertname="ZooKeeperNoLeader"}', value: 1 }
           - { labels: '{alertname="ZooKeeperFollowersMissing"}', value: 1 }
           - { labels: '{alertname="ZooKeeperRequestsPileUp"}', value: 1 }

@@ -17,6 +17,10 @@ groups:
         expr: oxkeeper_disk_full{job="zookeeper"} == 1
         labels: { severity: critical }
         annotations: { summary: "The disk of {{ $labels.instance }} has no room for the transaction log" }
+      - alert: ZooKeeperFilesDamaged
+        expr: oxkeeper_findings{job="zookeeper", kind="files-damaged"} > 0
+        labels: { severity: critical }
+        annotations: { summary: "Data files of {{ $labels.instance }} were removed or corrupted. Read its /api/health before you restart it" }
       - alert: ZooKeeperNoLeader
         expr: count by (namespace, ensemble) (up{job="zookeeper"} == 1) > 1 unless on(namespace, ensemble) leader_uptime{job="zookeeper"}
         for: 1m

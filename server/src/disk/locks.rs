@@ -4,7 +4,7 @@
 //! new lock, so there is no moment at which a second server or a restore could get in.
 
 use crate::system::locks::unpoisoned;
-use oxkeeper_store::disk::{Entry, Lock, OpenMode};
+use oxkeeper_store::disk::{Entry, Identity, Lock, OpenMode};
 use oxkeeper_store::{Disk, DiskRef, FileRef, RealDisk};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
@@ -60,6 +60,10 @@ impl Disk for LockingDisk {
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
         self.disk.exists(path)
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Identity> {
+        self.disk.identity(path)
     }
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {

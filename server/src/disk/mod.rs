@@ -1,6 +1,7 @@
 //! The threads that write files, and the recovery from them. `oxkeeper-store` and `oxkeeper-ledger`
 //! decide what is written in which order.
 
+pub mod integrity;
 pub mod last_committed;
 pub mod locks;
 pub mod milestones;

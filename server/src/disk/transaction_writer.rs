@@ -1,6 +1,7 @@
 //! The transaction writer: it appends all waiting transactions, syncs once for all of
 //! them and has them committed. No other thread writes the log.
 
+mod gate;
 mod pausing;
 
 pub use pausing::PausedWriter;
@@ -265,6 +266,9 @@ impl TransactionWriter {
 
     fn append(&mut self, entries: &[LogEntry]) -> Appended {
         loop {
+            if !self.pass_gate(entries[0].zxid) {
+                return Appended::No;
+            }
             match self.ledger.append(entries) {
                 Ok(()) => return Appended::Yes,
                 // A member cannot take back what was proposed. It waits, and acknowledges nothing

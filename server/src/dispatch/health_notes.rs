@@ -6,7 +6,7 @@ mod progress;
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    ClockFacts, Contact, EnsembleFacts, Facts, Health, Past, SyncFacts, assess,
+    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Health, Past, SyncFacts, assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
@@ -49,6 +49,7 @@ pub struct HealthNotes {
     leader_heard_ms: AtomicU64,
     /// 0: the disk has room.
     disk_full_since_ms: AtomicU64,
+    file_damage: Mutex<Option<FileDamage>>,
     /// 0: no sync is being carried out.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
@@ -96,6 +97,7 @@ impl HealthNotes {
             contacts: Mutex::default(),
             leader_heard_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
+            file_damage: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
             clock: Mutex::default(),
@@ -131,6 +133,14 @@ impl HealthNotes {
 
     pub fn disk_full_since_ms(&self) -> Option<u64> {
         noted(&self.disk_full_since_ms)
+    }
+
+    pub fn file_damage(&self) -> Option<FileDamage> {
+        unpoisoned(self.file_damage.lock()).clone()
+    }
+
+    pub fn set_file_damage(&self, damage: FileDamage) {
+        *unpoisoned(self.file_damage.lock()) = Some(damage);
     }
 
     pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {

@@ -5,6 +5,7 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{ConfigStep, DiskStep};
 use std::ops::Add;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
 /// Work for the transaction writer, which keeps its order.
@@ -21,6 +22,33 @@ pub enum LogWork {
 impl LogWork {
     pub fn entry(&self) -> Option<&LogEntry> {
         if let Self::Append(entry) = self { Some(entry) } else { None }
+    }
+}
+
+/// Keeps the writer from appending to a lost log. Unlike [`LogWork`], it overtakes the queue.
+#[derive(Default)]
+pub struct LogGate {
+    must_roll: AtomicBool,
+    is_held: AtomicBool,
+}
+
+impl LogGate {
+    /// Makes the next batch begin a new log.
+    pub fn request_roll(&self) {
+        self.must_roll.store(true, Ordering::SeqCst);
+    }
+
+    pub fn take_roll(&self) -> bool {
+        self.must_roll.swap(false, Ordering::SeqCst)
+    }
+
+    /// While the gate is held, the writer behaves as on a full disk.
+    pub fn set_held(&self, is_held: bool) {
+        self.is_held.store(is_held, Ordering::SeqCst);
+    }
+
+    pub fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::SeqCst)
     }
 }
 

@@ -2,6 +2,7 @@
 //! logs and files.
 
 use crate::dispatch::health_notes::HealthNotes;
+use crate::dispatch::log_work::LogGate;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
 use oxkeeper_auth::Schemes;
@@ -29,6 +30,7 @@ pub struct Services {
     pub store: Arc<Mutex<Store>>,
     /// Notes for `oxkeeper history` on their way to the disk.
     pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
+    pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthNotes,
     /// Counted by the core and read by the fronts.
@@ -71,6 +73,7 @@ impl Services {
             busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
             audit: None,
             session_notes: Arc::default(),
+            log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
             health: HealthNotes::new(now_ms, config.ensemble.is_none()),
             reports: Arc::default(),

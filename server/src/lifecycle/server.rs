@@ -4,6 +4,7 @@
 //! first two also take over what the previous program has left.
 
 use crate::clients::tasks::{self, Tasks};
+use crate::disk::integrity::Depth;
 use crate::disk::last_committed;
 use crate::disk::locks::LockingDisk;
 use crate::disk::recovery::{self, Recovered};
@@ -32,7 +33,7 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
 use crate::{sasl, tls};
-use log::{info, warn};
+use log::{error, info, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::dynamic;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, MetricsProvider, ServerConfig};
@@ -360,7 +361,7 @@ impl Opened {
         let log = Queue::new(usize::MAX, log_wakeup.clone());
         let dispatcher = Dispatcher::new(services.clone(), reactors, log, links, core, tree);
         thread_dump::watch(&dispatcher);
-        let snapshots = start_helpers(&mut threads, &dispatcher)?;
+        let (snapshots, files) = start_helpers(&mut threads, &dispatcher)?;
         let (zeros, zero_work) = mpsc::sync_channel(1);
         threads.spawn(Place::LogSpace, "ZeroAhead", move || prepare_space(zero_work))?;
         let writer = TransactionWriter {
@@ -408,7 +409,7 @@ impl Opened {
         let notifier = notify(&dispatcher, &ready);
         let http_ports = operators.sockets.clone();
         let running =
-            Running { dispatcher, tasks, reactors, on_call, http_ports, locks, book, speed };
+            Running { dispatcher, tasks, reactors, on_call, http_ports, locks, book, speed, files };
         Ok(Server { running, taken, threads, orders, restore, notifier, membership })
     }
 }
@@ -450,13 +451,15 @@ impl Server {
     /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
     fn stop(self, end: End, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
         let Self { running, threads, restore, notifier, membership, .. } = self;
-        let dispatcher = { running }.dispatcher;
+        let Running { dispatcher, files, .. } = { running };
         let services = &dispatcher.services;
         let notifier = match end {
             End::Signal(signal) => {
                 drop(notifier);
                 info!("Signal {signal} received: shutting down");
                 services.audit.iter().for_each(|audit| audit.stopping());
+                // Only a serving member can write a snapshot. A failure is logged below.
+                let _ = unpoisoned(files.lock()).ensure(Depth::Quick);
                 membership.iter().for_each(Membership::before_stop);
                 hand_over::before_stop(&dispatcher);
                 None
@@ -470,12 +473,20 @@ impl Server {
         dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
         // These hold requests for snapshots, which keep the thread of the snapshots running.
         operators.detach();
+        drop(files);
         if let Some(links) = &dispatcher.links {
             *unpoisoned(links.snapshotter.lock()) = None;
         }
         threads.join();
         last_committed::record(&dispatcher, None);
-        info!("Shutdown complete: everything is on disk through {}", dispatcher.tree().last_zxid());
+        let last = dispatcher.tree().last_zxid();
+        match unpoisoned(services.store.lock()).check().as_deref() {
+            Ok([]) => info!("Shutdown complete: everything is on disk through {last}"),
+            Ok([damage, ..]) => error!("Shutdown complete at zxid {last}, but {damage}"),
+            Err(error) => {
+                warn!("Shutdown complete at zxid {last}; cannot check the files: {error}")
+            }
+        }
         // A signal may have come while a snapshot was staged.
         let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
         restore::install(&dispatcher, &staged).map_err(|error| {

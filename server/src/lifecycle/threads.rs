@@ -5,6 +5,7 @@ use crate::clients::handshakes::Handshakes;
 use crate::clients::logins;
 use crate::clients::reactor::{Adopted, Helpers, Ports, Reactor, SharedReactor};
 use crate::clients::tasks::Tasks;
+use crate::disk::integrity::{FileGuard, SharedFileGuard};
 use crate::disk::milestones;
 use crate::disk::session_notes::{self, NoteTaker};
 use crate::disk::snapshots::{SnapshotRequests, Snapshots};
@@ -69,7 +70,7 @@ pub fn open_reactors(
 pub fn start_helpers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
-) -> Result<SnapshotRequests, Failure> {
+) -> Result<(SnapshotRequests, SharedFileGuard), Failure> {
     let (requests, snapshots) = Snapshots::new();
     let for_snapshots = dispatcher.clone();
     threads.spawn(Place::Snapshots, "Snapshot Thread", move || snapshots.run(&for_snapshots))?;
@@ -86,9 +87,10 @@ pub fn start_helpers(
     *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
     let for_stop = dispatcher.clone();
     let close_channel = move || drop(unpoisoned(for_stop.milestones.lock()).take());
-    let (for_milestones, snapshots) = (dispatcher.clone(), requests.clone());
+    let files = FileGuard::shared(dispatcher.clone(), requests.clone());
+    let (for_milestones, guard) = (dispatcher.clone(), files.clone());
     threads.spawn_until(Place::Milestones, "Milestones", close_channel, move || {
-        milestones::run(&for_milestones, &snapshots, &recorded)
+        milestones::run(&for_milestones, &guard, &recorded)
     })?;
     start_session_notes(threads, dispatcher)?;
     let (end, ended) = mpsc::channel();
@@ -98,7 +100,7 @@ pub fn start_helpers(
         move || drop(end),
         move || huge_pages::run(&ended),
     )?;
-    Ok(requests)
+    Ok((requests, files))
 }
 
 fn start_session_notes(

@@ -54,6 +54,8 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         longest_turn_ms: longest_turn_ms(dispatcher),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),
+        file_damage: notes.file_damage(),
+        is_log_held: dispatcher.services.log_gate.is_held(),
         write_waits_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),
         syncs: notes.fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),

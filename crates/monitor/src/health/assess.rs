@@ -3,7 +3,7 @@
 mod joining;
 mod limits;
 
-use super::facts::{Contact, EnsembleFacts, Facts};
+use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
 use super::units::duration;
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use super::{certificates, keeper};
@@ -36,6 +36,8 @@ const ASKS_AGAIN_MS: u64 = 70_000;
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
 const SYNCS_LAST_MS: u64 = 60_000;
+/// Repaired files are a finding for this long.
+const REPAIR_LASTS_MS: u64 = 3_600_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
 /// A transaction may take so long to come here, so a clock may be that far ahead without being
@@ -156,7 +158,9 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         _ if service.is_stopping => Serving::None,
         _ if service.is_read_only => Serving::Reads,
         _ if !service.is_serving => Serving::None,
-        _ if facts.disk_full_since_ms.is_some() || is_stalled => Serving::Reads,
+        _ if facts.disk_full_since_ms.is_some() || facts.is_log_held || is_stalled => {
+            Serving::Reads
+        }
         _ => Serving::All,
     };
     Health {
@@ -398,8 +402,29 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
     Some(draft.since(since_ms))
 }
 
+fn files(facts: &Facts) -> Option<Draft> {
+    let FileDamage { what, since_ms, repair } = facts.file_damage.as_ref()?;
+    // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
+    let lost = format!("a restart would lose data: {what}");
+    let (severity, what, remedy) = match repair {
+        Repair::Running => (Severity::Critical, lost, "wait for the snapshot".to_owned()),
+        Repair::Failed(reason) => (
+            Severity::Critical,
+            lost,
+            format!("the repair failed ({reason}). Correct that; the server retries by itself"),
+        ),
+        Repair::Done if age_ms(facts, *since_ms) < REPAIR_LASTS_MS => (
+            Severity::Warning,
+            format!("the data files were repaired ({what})"),
+            "find out what changed them, such as a cleanup job or a failing disk".to_owned(),
+        ),
+        Repair::Done => return None,
+    };
+    Some(Draft::new(Kind::FilesDamaged, severity, what, remedy).since(*since_ms))
+}
+
 fn disk(facts: &Facts) -> Vec<Draft> {
-    let mut drafts = Vec::new();
+    let mut drafts = Vec::from_iter(files(facts));
     if let Some(since_ms) = facts.disk_full_since_ms {
         let remedy = "make room on the disk of dataLogDir; the server goes on by itself";
         drafts.push(
@@ -588,6 +613,8 @@ mod tests {
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,
+            file_damage: None,
+            is_log_held: false,
             write_waits_since_ms: None,
             usages: Vec::new(),
             syncs: SyncFacts { threshold_ms: 1000, ..SyncFacts::default() },

@@ -10,6 +10,28 @@ use oxkeeper_tls::Misfit;
 use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, Waiting};
 use std::collections::BTreeMap;
 
+/// Files that a start needs were found missing or corrupt.
+#[derive(Clone, Debug)]
+pub struct FileDamage {
+    /// The first such file, and what is wrong with it.
+    pub what: String,
+    /// When it was found; after the repair, when that ended.
+    pub since_ms: u64,
+    /// The state of the repair.
+    pub repair: Repair,
+}
+
+/// The state of the snapshot that replaces damaged files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// It is being written.
+    Running,
+    /// It cannot be written, for this reason.
+    Failed(String),
+    /// The files are complete again.
+    Done,
+}
+
 /// Everything that decides whether a server is well.
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -32,6 +54,10 @@ pub struct Facts {
     pub over_budget_since_ms: Option<u64>,
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
+    /// The latest damage to the data files.
+    pub file_damage: Option<FileDamage>,
+    /// Whether writes are stopped because the log is lost.
+    pub is_log_held: bool,
     /// Since when a write has waited while none was committed here.
     pub write_waits_since_ms: Option<u64>,
     /// What is used of each limit.

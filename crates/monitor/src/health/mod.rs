@@ -21,7 +21,10 @@ mod text;
 mod units;
 
 pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
-pub use facts::{ClockFacts, Contact, EnsembleFacts, Facts, Limit, ServiceFacts, SyncFacts, Usage};
+pub use facts::{
+    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Limit, Repair, ServiceFacts, SyncFacts,
+    Usage,
+};
 pub use ports::{Port, PortTls};
 pub use text::shown_time;
 
@@ -48,6 +51,7 @@ macro_rules! kinds {
 kinds! {
     Stopping        "stopping"       "The server is being stopped.";
     Starting        "starting"       "The server reads its files.";
+    FilesDamaged    "files-damaged"  "Files that a start needs were removed or corrupted while the server ran.";
     DiskFull        "disk-full"      "There is no room for the transaction log.";
     ReactorStalled  "reactor-stalled" "A thread that serves clients takes no turns.";
     WritesStalled   "writes-stalled" "Writes do not complete.";

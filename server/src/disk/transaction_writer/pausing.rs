@@ -49,6 +49,7 @@ impl TransactionWriter {
         work: &mut Vec<LogWork>,
         pace: &mut SnapshotPace,
     ) {
+        self.roll_if_requested();
         let dispatcher = self.dispatcher.clone();
         let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
         let mut backlog = Backlog { txns: pace.txns, bytes } + pace.skipped;

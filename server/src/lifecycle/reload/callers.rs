@@ -43,6 +43,10 @@ impl Outcome {
                 EXIT_BROKEN,
                 "\nThe server goes on as it was. Correct this first: a restart would fail",
             ),
+            Refusal::Files(_) => (
+                EXIT_BROKEN,
+                "\nThe server keeps running. Do not restart it: it may hold the only good copy",
+            ),
             Refusal::Restart(_) | Refusal::Busy(_) => {
                 (EXIT_RESTART, "\nThe server goes on as it was. Restart it instead")
             }

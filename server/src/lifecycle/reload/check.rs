@@ -13,6 +13,8 @@ use oxkeeper_config::args::Request;
 use oxkeeper_config::{Loaded, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
+use oxkeeper_store::integrity::verify_unopened;
+use oxkeeper_store::{Directories, RealDisk};
 use rustix::fs::Access;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -46,6 +48,7 @@ pub fn question(
         "state": reload::VERSION,
         "parcel": parcel::VERSION,
         "content": content.map(parcel::to_text),
+        "are_files_verified": true,
         "fixed": fixed(config),
         "ports": held.collect::<Vec<_>>(),
         "election_ports": election_ports(config),
@@ -183,6 +186,9 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     let Loaded { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
+    if question["are_files_verified"] != true {
+        verify_files(question).map_err(Refusal::Broken)?;
+    }
     // What would keep a start from working comes first: a restart is no remedy then.
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
@@ -204,6 +210,17 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
         "{name} has changed from {} to {}, which only a restart can do",
         before[1], now[1]
     )))
+}
+
+/// Verifies the files on behalf of Oxkeeper 0.2.0, which does not.
+fn verify_files(question: &Value) -> Result<(), String> {
+    let path = |at: usize| question["fixed"][at][1].as_str().unwrap_or_default().into();
+    let directories = Directories { data: path(1), log: path(2) };
+    let verify = || verify_unopened(&RealDisk::shared(), &directories);
+    // The running server appends and purges meanwhile.
+    verify().or_else(|_| verify()).or_else(|_| verify()).map_err(|error| {
+        format!("the data files in {} failed verification: {error}", directories.data.display())
+    })
 }
 
 fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {

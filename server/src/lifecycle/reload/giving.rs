@@ -6,6 +6,7 @@ use super::parcel::{self, Left, Parcel};
 use super::{Load, Orders, Refusal, Reloader, Speed, admission, check};
 use crate::clients::reactor::{Reactor, SharedReactor};
 use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
+use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -19,10 +20,9 @@ use log::{info, warn};
 use oxkeeper_config::{ServerConfig, args};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_monitor::admin::http::pause::Pause;
-use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State, Tolerance};
-use oxkeeper_store::names;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -71,6 +71,7 @@ pub struct Running {
     pub locks: Arc<LockingDisk>,
     pub book: Arc<LoginBook>,
     pub speed: Speed,
+    pub files: SharedFileGuard,
 }
 
 /// Returns only if the server goes on as it was.
@@ -81,6 +82,9 @@ pub fn hand_over(
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
+    // This comes first, because other refusals advise a restart.
+    let files = unpoisoned(server.files.lock());
+    files.ensure(Depth::Full).map_err(unusable_files)?;
     let program = reloader.origin.program()?;
     info!("Reload: checking {}", program.path.display());
     let content = read_configuration(config)?;
@@ -88,7 +92,7 @@ pub fn hand_over(
     let ports = server.ports(&reactors[0].lock());
     let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
     check::ask(&program, &check::question(config, content.as_deref(), &held), orders)?;
-    let exec = Exec { reloader, server, reactors, program, content, callers };
+    let exec = Exec { reloader, server, reactors, program, content, callers, files: &files };
     let mut dismissed = 0;
     for _ in 1..ROUNDS {
         match exec.round(&mut dismissed, orders) {
@@ -157,32 +161,6 @@ impl Running {
         })
     }
 
-    /// Returns the newest snapshot and the logs behind it.
-    fn files_to_load(&self) -> Result<Vec<PathBuf>, Refusal> {
-        let services = &self.dispatcher.services;
-        let list = |directory: PathBuf, zxid_of: fn(&str) -> Option<Zxid>| {
-            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-            let named =
-                entries.filter_map(|it| Some((zxid_of(it.file_name().to_str()?)?, it.path())));
-            named.collect::<BTreeSet<_>>()
-        };
-        let snapshot = list(services.config.snap_dir(), names::snapshot_zxid).pop_last();
-        let logs = list(services.config.log_dir(), names::log_zxid);
-        let has_lost_log =
-            unpoisoned(services.store.lock()).lost_log().is_ok_and(|log| log.is_some());
-        if has_lost_log || (snapshot.is_none() && !logs.is_empty()) {
-            return Err(Refusal::Broken(
-                "snapshots or logs were removed while this server runs, and a start would miss \
-                 them: wait for its next snapshot"
-                    .to_owned(),
-            ));
-        }
-        let Some((base, snapshot)) = snapshot else { return Ok(Vec::new()) };
-        let earlier = logs.iter().filter(|(first, _)| *first <= base).count();
-        let logs = logs.into_iter().skip(earlier.saturating_sub(1)).map(|(_, path)| path);
-        Ok(logs.chain([snapshot]).collect())
-    }
-
     /// Returns the session that bears the shortest pause.
     fn tolerance(&self) -> Option<Tolerance> {
         let dispatcher = &self.dispatcher;
@@ -201,9 +179,8 @@ impl Running {
         wait_until(orders, (ENSEMBLE_LIMIT, 10 * INTERVAL), is_settled).map(drop)
     }
 
-    /// Refuses a pause that would be too long. Otherwise it brings the files into the page cache,
-    /// and returns how long requests in flight may take.
-    fn weigh_pause(&self, files: &[PathBuf], orders: &mut Orders) -> Result<Duration, Refusal> {
+    /// Refuses a pause that would be too long. Returns how long requests in flight may take.
+    fn weigh_pause(&self, orders: &mut Orders) -> Result<Duration, Refusal> {
         let dispatcher = &self.dispatcher;
         // Another member may be in its own reload.
         let has_spare = wait_until(orders, (ENSEMBLE_LIMIT, ENSEMBLE_INTERVAL), || {
@@ -242,9 +219,6 @@ impl Running {
                 ));
             }
             warn!("Reload: the quorum depends on this member, so the whole ensemble will pause");
-        }
-        for path in files.iter().filter(|_| tolerance.is_some() || !has_spare) {
-            let _ = File::open(path).and_then(|mut file| io::copy(&mut file, &mut io::sink()));
         }
         let spare_ms = tolerance.map_or(u64::MAX, |tolerance| tolerance.pause_ms - pause_ms);
         Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
@@ -286,6 +260,10 @@ impl Running {
         }
         Ok(())
     }
+}
+
+fn unusable_files(error: io::Error) -> Refusal {
+    Refusal::Files(format!("the data files failed verification: {error}"))
 }
 
 fn stuck_log() -> Refusal {
@@ -346,15 +324,16 @@ struct Exec<'a> {
     program: Program<'a>,
     content: Option<Vec<u8>>,
     callers: &'a [UnixStream],
+    files: &'a FileGuard,
 }
 
 impl Exec<'_> {
     /// Takes all steps behind the check. Afterwards the clients are served again.
     fn round(&self, dismissed: &mut usize, orders: &mut Orders) -> Result<Infallible, Refusal> {
         let server = self.server;
-        let files = server.files_to_load()?;
+        self.files.ensure(Depth::Quick).map_err(unusable_files)?;
         server.wait_for_leader(orders)?;
-        let limit = server.weigh_pause(&files, orders)?;
+        let limit = server.weigh_pause(orders)?;
         hand_over::set_stopping(&server.dispatcher, true);
         let refusal = self.pause(limit, dismissed, orders);
         hand_over::set_stopping(&server.dispatcher, false);
@@ -460,7 +439,12 @@ impl Exec<'_> {
 
     /// Refuses what has changed since it was checked.
     fn check_files(&self) -> Result<(), Refusal> {
-        let config = &self.server.dispatcher.services.config;
+        let services = &self.server.dispatcher.services;
+        let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
+        if let Some(damage) = damage.first() {
+            return Err(Refusal::Files(format!("{damage} since the check: reload again")));
+        }
+        let config = &services.config;
         let changed = match config.config_file.as_deref() {
             Some(path) if read_configuration(config)? != self.content => path,
             _ if self.program.has_changed() => self.program.path,

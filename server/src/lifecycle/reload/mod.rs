@@ -52,6 +52,8 @@ use std::fmt;
 enum Refusal {
     /// The configuration or the program is wrong, so that a restart would fail, too.
     Broken(String),
+    /// The files may not hold the state, so that a restart could lose data.
+    Files(String),
     /// Only a restart can do it.
     Restart(String),
     /// The server or its ensemble is busy, which may pass.
@@ -63,9 +65,10 @@ enum Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Broken(reason) | Self::Restart(reason) | Self::Busy(reason) => {
-                f.write_str(reason)
-            }
+            Self::Broken(reason)
+            | Self::Files(reason)
+            | Self::Restart(reason)
+            | Self::Busy(reason) => f.write_str(reason),
             Self::Stopped => f.write_str("the server is being stopped"),
         }
     }

@@ -1,0 +1,131 @@
+//! Keeps the files able to rebuild the tree: checks them, and replaces lost or corrupt ones with a
+//! snapshot from memory.
+
+use crate::disk::last_committed::record;
+use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::transaction_writer::PausedWriter;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_monitor::health::{FileDamage, Repair};
+use oxkeeper_store::Store;
+use oxkeeper_store::integrity::{Damage, verify};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// Timeout for the writer to roll the log, and for the logged transactions to be committed.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A cleanup job may remove further files during a repair.
+const MAX_REPAIRS: usize = 3;
+
+#[derive(Clone, Copy)]
+pub enum Depth {
+    /// Presence, identity and length.
+    Quick,
+    /// Checksums, too. This also brings the files into the page cache.
+    Full,
+}
+
+/// A reload holds this lock until the exec, so that no repair is under way then.
+pub type SharedFileGuard = Arc<Mutex<FileGuard>>;
+
+pub struct FileGuard {
+    dispatcher: Arc<Dispatcher>,
+    snapshots: SnapshotRequests,
+}
+
+impl FileGuard {
+    pub fn shared(dispatcher: Arc<Dispatcher>, snapshots: SnapshotRequests) -> SharedFileGuard {
+        Arc::new(Mutex::new(Self { dispatcher, snapshots }))
+    }
+
+    /// Checks the files, and repairs them if necessary. Health reports what is found.
+    ///
+    /// # Errors
+    /// A start might not get the present state from the files.
+    pub fn ensure(&self, depth: Depth) -> io::Result<()> {
+        let services = &self.dispatcher.services;
+        let mut repairs = 0;
+        while let Some(damage) = self.find(depth)?.first() {
+            let earlier = services.health.file_damage().filter(|it| it.repair != Repair::Done);
+            let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
+            let what = damage.to_string();
+            let found = FileDamage { what, since_ms, repair: Repair::Running };
+            if earlier.is_none() {
+                warn!("Data files are damaged: {damage}. Trying to write a snapshot from memory");
+                services.health.set_file_damage(found.clone());
+            }
+            repairs += 1;
+            let outcome = match repairs {
+                ..=MAX_REPAIRS => self.repair(),
+                _ => Err(io::Error::other("the files were damaged again")),
+            };
+            if let Err(error) = outcome {
+                let repair = Repair::Failed(error.to_string());
+                services.health.set_file_damage(FileDamage { repair, ..found });
+                return Err(io::Error::other(format!("{damage}, and the repair failed: {error}")));
+            }
+        }
+        // An operator may have put the files back.
+        services.log_gate.set_held(false);
+        if let Some(damage) = services.health.file_damage().filter(|it| it.repair != Repair::Done) {
+            record(&self.dispatcher, None);
+            let (since_ms, repair) = (clock::now_ms(), Repair::Done);
+            services.health.set_file_damage(FileDamage { since_ms, repair, ..damage });
+            info!("Data files are complete again");
+        }
+        Ok(())
+    }
+
+    fn find(&self, depth: Depth) -> io::Result<Vec<Damage>> {
+        match depth {
+            Depth::Quick => self.store().check(),
+            Depth::Full => verify(&self.dispatcher.services.store),
+        }
+    }
+
+    fn repair(&self) -> io::Result<()> {
+        let dispatcher = &*self.dispatcher;
+        self.leave_log()?;
+        // After a crash before the snapshot is complete, a start must know that a log is lost.
+        record(dispatcher, None);
+        let damage = self.store().check()?;
+        let through = self.store().last_synced();
+        // A joining member's tree may hold transactions that were never committed.
+        let is_serving = || dispatcher.services.status.get().is_serving();
+        let begun = Instant::now();
+        while !is_serving() || Some(dispatcher.tree().last_zxid()) < through {
+            if !is_serving() || begun.elapsed() > TIMEOUT {
+                return Err(io::Error::other("a snapshot needs a quorum"));
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        let applied = dispatcher.tree().last_zxid();
+        self.store().prepare_repair(&damage, applied)?;
+        self.snapshots.hurry();
+        self.snapshots.take(dispatcher)?;
+        self.store().finish_repair(&damage)
+    }
+
+    /// Makes the writer continue in a new log, or wait if there is no place for one.
+    fn leave_log(&self) -> io::Result<()> {
+        let gate = &self.dispatcher.services.log_gate;
+        let mut store = self.store();
+        if let Err(error) = store.reclaim_directories() {
+            gate.set_held(!store.has_intact_open_log());
+            return Err(error);
+        }
+        drop(store);
+        // In the other order, a waiting writer could append to the lost log.
+        gate.request_roll();
+        gate.set_held(false);
+        let paused = PausedWriter::wait_for(&self.dispatcher, TIMEOUT);
+        paused.map(drop).ok_or_else(|| io::Error::other("the log disk is full or stalled"))
+    }
+
+    fn store(&self) -> MutexGuard<'_, Store> {
+        unpoisoned(self.dispatcher.services.store.lock())
+    }
+}

@@ -1,0 +1,61 @@
+//! How the transaction writer leaves a lost log, or waits until it can begin a new one.
+
+use super::{TransactionWriter, die};
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::core::Input;
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_millis(10);
+/// How long a standalone server waits for a repair before it refuses writes.
+const GRACE: Duration = Duration::from_secs(1);
+
+impl TransactionWriter {
+    /// Returns whether the batch that begins with `first` may be appended. If not, it is refused,
+    /// or the server is stopping.
+    pub(super) fn pass_gate(&mut self, first: Zxid) -> bool {
+        let may_append = !self.is_blocked() || self.wait_at_gate(first);
+        self.roll_if_requested();
+        may_append
+    }
+
+    pub(super) fn roll_if_requested(&mut self) {
+        if self.dispatcher.services.log_gate.take_roll()
+            && let Err(failure) = self.ledger.log().roll()
+        {
+            die(&failure.0);
+        }
+    }
+
+    fn is_blocked(&mut self) -> bool {
+        let services = &self.dispatcher.services;
+        // A failure to create the next log would end the process, and with it the only copy.
+        services.log_gate.is_held()
+            || (self.ledger.log().current_bytes() == 0 && !services.config.log_dir().exists())
+    }
+
+    #[cold]
+    fn wait_at_gate(&mut self, first: Zxid) -> bool {
+        let dispatcher = self.dispatcher.clone();
+        warn!("The transaction log is lost: no write is acknowledged until a new one can be begun");
+        if let Some(check_files) = &*unpoisoned(dispatcher.milestones.lock()) {
+            let _ = check_files.send(());
+        }
+        let (begun, mut is_refused) = (Instant::now(), false);
+        while self.is_blocked() {
+            if dispatcher.services.is_stopping() {
+                return false;
+            }
+            // A member cannot take back what was proposed.
+            if !is_refused && dispatcher.links.is_none() && begun.elapsed() > GRACE {
+                dispatcher.refuse_log(first);
+                is_refused = true;
+            }
+            std::thread::sleep(INTERVAL);
+        }
+        info!("The transaction log can be written again");
+        dispatcher.handle(dispatcher.services.now(), is_refused.then_some(Input::SpaceIsBack));
+        !is_refused
+    }
+}
