@@ -9,6 +9,10 @@
 mod client;
 #[path = "reload/crowd.rs"]
 mod crowd;
+#[path = "reload/files.rs"]
+mod files;
+#[path = "reload/members.rs"]
+mod members;
 #[path = "reload/pause.rs"]
 mod pause;
 #[path = "reload/refusals.rs"]

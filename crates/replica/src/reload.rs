@@ -13,14 +13,18 @@ mod state;
 pub use format::{FormatError, VERSION, understands};
 pub use state::{Connection, ParkedRead, Serving, State, TrackedSession};
 
+use crate::apply::{Commit, Outcome, apply};
 use crate::core::Core;
 use crate::front::Front;
+use crate::inbox::FrontShared;
 use crate::request::{ConnId, Now};
-use oxkeeper_proto::SessionId;
+use oxkeeper_auth::Schemes;
+use oxkeeper_proto::{SessionId, Zxid, path};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Tail;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 /// Why a server cannot be exported at this moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,4 +128,20 @@ pub fn adopt(
         Some(id)
     };
     state.connections.iter().enumerate().map(place).collect()
+}
+
+/// Returns the content of `/zookeeper/config`.
+pub fn shown_config(tree: &Tree) -> String {
+    let data = tree.get(path::CONFIG).and_then(|node| node.data());
+    data.and_then(|data| str::from_utf8(data).ok()).unwrap_or_default().to_owned()
+}
+
+/// Fires the adopted watches on `/zookeeper/config`, which a start sets without a transaction.
+pub fn announce_config(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
+    let Some(stat) = tree.get(path::CONFIG).map(|node| node.stat()) else { return };
+    let (text, version, time_ms) = (shown_config(tree), Zxid(stat.mzxid), stat.mtime);
+    // Only an empty znode takes the same version again.
+    tree.show_config("", version, time_ms);
+    let outcome = Outcome::Config { version, text, time_ms };
+    apply(tree, fronts, &mut [Commit { outcome, origin: None, close: None }], schemes, 0, &mut ());
 }

@@ -405,9 +405,10 @@ pub(super) fn reload(command: Command) -> Command {
         .after_help(
             "Sends SIGUSR2, but only to a server that says that it can be reloaded, and waits for \
              the result. Run it as root or as the server's user, in the server's container if it \
-             has one. Exit codes: 0 done; 1 the configuration or the program is broken, so do not \
-             restart; 3 only a restart can do it; 4 no such process, or no permission; 5 no \
-             result. After 1 and 3 the server goes on as it was.",
+             has one. Exit codes: 0 done; 1 the configuration, the binary or the data files are \
+             broken, so do not restart; 3 only a restart can do it; 4 no such process, or no \
+             permission; 5 the server does not serve again, or there is no result. \
+             After 1 and 3 the server goes on as it was.",
         )
 }
 

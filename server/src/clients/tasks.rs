@@ -50,8 +50,6 @@ pub struct Unfinished {
     pub words: bool,
     /// Connections with TLS that are still served.
     pub tls: bool,
-    /// How many of those this step has ended.
-    pub dismissed: usize,
 }
 
 impl Unfinished {
@@ -61,7 +59,6 @@ impl Unfinished {
             logins: self.logins || other.logins,
             words: self.words || other.words,
             tls: self.tls || other.tls,
-            dismissed: self.dismissed + other.dismissed,
         }
     }
 }

@@ -320,7 +320,7 @@ impl Opened {
             services,
             listeners,
             mut core,
-            tree,
+            mut tree,
             ledger,
             snapshot_zxid,
             replayed,
@@ -338,7 +338,9 @@ impl Opened {
             });
         }
         let (adopted, taken) = heritage
-            .map(|(heritage, tail)| heritage.adopt(&services, (&tree, tail), &mut core, &reactors))
+            .map(|(heritage, tail)| {
+                heritage.adopt(&services, (&mut tree, tail), &mut core, &reactors)
+            })
             .unzip();
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.

@@ -129,7 +129,7 @@ impl OnCall {
         Ok(sender)
     }
 
-    /// Returns whether there are other voters, and those that run are no quorum without this one.
+    /// Returns whether there are other voters, and those that serve are no quorum without this one.
     pub fn does_quorum_need_me(&self) -> bool {
         let Some(members) = &self.members else { return false };
         let (me, quorum) = {
@@ -140,13 +140,14 @@ impl OnCall {
         if others.is_empty() || !quorum.is_voter(me) {
             return false;
         }
-        // Any question will do. A member that runs ZooKeeper is silent, but can be reached.
-        let answers = members.ask(&others, "{}".into(), || self.is_stopping());
-        let runs = |sid| {
+        // ZooKeeper and Oxkeeper 0.2.0 do not tell. They count if they can be reached.
+        let answers = members.ask(&others, r#"{"ask":"serving"}"#.into(), || self.is_stopping());
+        let outside = [Err(Missing::Unreachable), Ok(b"false".to_vec())];
+        let serves = |sid| {
             let mut answers = others.iter().zip(&answers);
-            answers.any(|(other, answer)| *other == sid && *answer != Err(Missing::Unreachable))
+            answers.any(|(other, answer)| *other == sid && !outside.contains(answer))
         };
-        !quorum.is_reached(runs)
+        !quorum.is_reached(serves)
     }
 
     fn is_stopping(&self) -> bool {

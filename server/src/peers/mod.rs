@@ -17,6 +17,7 @@ pub mod links;
 mod listen;
 mod logins;
 mod names;
+pub mod probe;
 pub mod questions;
 mod readers;
 pub mod security;

@@ -36,8 +36,6 @@ const ASKS_AGAIN_MS: u64 = 70_000;
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
 const SYNCS_LAST_MS: u64 = 60_000;
-/// Repaired files are a finding for this long.
-const REPAIR_LASTS_MS: u64 = 3_600_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
 /// A transaction may take so long to come here, so a clock may be that far ahead without being
@@ -403,7 +401,8 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
 }
 
 fn files(facts: &Facts) -> Option<Draft> {
-    let FileDamage { what, since_ms, repair } = facts.file_damage.as_ref()?;
+    let FileDamage { what, since_ms, repair } =
+        facts.file_damage.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
     let lost = format!("a restart would lose data: {what}");
     let (severity, what, remedy) = match repair {
@@ -413,12 +412,11 @@ fn files(facts: &Facts) -> Option<Draft> {
             lost,
             format!("the repair failed ({reason}). Correct that; the server retries by itself"),
         ),
-        Repair::Done if age_ms(facts, *since_ms) < REPAIR_LASTS_MS => (
+        Repair::Done => (
             Severity::Warning,
             format!("the data files were repaired ({what})"),
             "find out what changed them, such as a cleanup job or a failing disk".to_owned(),
         ),
-        Repair::Done => return None,
     };
     Some(Draft::new(Kind::FilesDamaged, severity, what, remedy).since(*since_ms))
 }

@@ -21,6 +21,14 @@ pub struct FileDamage {
     pub repair: Repair,
 }
 
+impl FileDamage {
+    /// Returns whether it is a finding: until an hour after its repair.
+    #[must_use]
+    pub fn is_reported(&self, now_ms: u64) -> bool {
+        self.repair != Repair::Done || now_ms < self.since_ms + 3_600_000
+    }
+}
+
 /// The state of the snapshot that replaces damaged files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Repair {

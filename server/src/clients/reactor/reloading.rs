@@ -66,7 +66,6 @@ impl Reactor {
             if front.is_answered(slot) && !is_logging_in && (self.is_quiesced || !has_unread) {
                 connection.phase = Phase::Answer;
                 self.outputs.mark(slot);
-                unfinished.dismissed += 1;
             }
         }
         unfinished

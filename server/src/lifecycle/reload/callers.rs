@@ -17,6 +17,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const GREETING: &str = "ready for SIGUSR2\n";
+/// Begins the line of a result that names the binary.
+const RUNNING: &str = "The server runs ";
 /// Bound on the callers that wait. A new one replaces the oldest.
 const MOST_WAITING: usize = 32;
 /// Pause after a failed accept or call.
@@ -37,6 +39,21 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// The outcome that the new program reports. `failure` is why it does not serve as before.
+    pub(super) fn replaced(
+        failure: Option<&str>,
+        pause_ms: u64,
+        kept: usize,
+        closed: usize,
+    ) -> Self {
+        let counts = format!("{kept} connections kept, {closed} closed");
+        let (exit_code, result) = match failure {
+            None => (0, format!("Reloaded after a pause of {pause_ms} ms: {counts}")),
+            Some(why) => (EXIT_NO_RESULT, format!("Reload failed: {why}. See its log\n{counts}")),
+        };
+        Self { exit_code, text: format!("{result}\n{RUNNING}{}", this_binary()) }
+    }
+
     pub(super) fn refused(refusal: &Refusal) -> Self {
         let (exit_code, advice) = match refusal {
             Refusal::Broken(_) => (
@@ -59,6 +76,11 @@ impl Outcome {
     pub fn no_process(text: String) -> Self {
         Self { exit_code: EXIT_NO_PROCESS, text }
     }
+}
+
+fn this_binary() -> String {
+    let path = std::env::current_exe().unwrap_or_else(|_| "an unknown file".into());
+    format!("Oxkeeper {} from {}", oxkeeper_monitor::version::OXKEEPER, path.display())
 }
 
 /// The server's end.
@@ -194,5 +216,12 @@ fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome
     let exit_code = line.trim_end().parse().map_err(|_| ErrorKind::UnexpectedEof)?;
     let mut text = String::new();
     reader.read_to_string(&mut text)?;
+    let own = this_binary();
+    if text.lines().filter_map(|line| line.strip_prefix(RUNNING)).any(|binary| binary != own) {
+        text += &format!(
+            "\nWarning: this command is {own}. A server reloads the path that it was started with; \
+             restart it to change that path"
+        );
+    }
     Ok(Some(Outcome { exit_code, text }))
 }

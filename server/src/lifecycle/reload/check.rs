@@ -5,8 +5,7 @@
 //! later releases may only add.
 
 use super::origin::{CHECK_FLAG, Program, cannot_run};
-use super::ports::{self, Wanted};
-use super::{Orders, Refusal, parcel};
+use super::{Orders, Refusal, ensemble, parcel, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
@@ -15,12 +14,13 @@ use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
 use oxkeeper_store::integrity::verify_unopened;
 use oxkeeper_store::{Directories, RealDisk};
+use oxkeeper_zab::Config;
 use rustix::fs::Access;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, ExitStatus};
@@ -34,16 +34,17 @@ const INTERVAL: Duration = Duration::from_millis(2);
 const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
 /// So much of the output of a program without a verdict is quoted.
 const QUOTED_CHARACTERS: usize = 300;
-const ELECTION: &str = "the election port";
 
 /// Returns the question of a running server. `content` is its zoo.cfg as it is now, and `held` are
-/// its listening sockets.
+/// its listening sockets. `members` may differ from those of its start after a reconfiguration.
 pub fn question(
     config: &ServerConfig,
+    members: &Config,
     content: Option<&[u8]>,
     held: &[(&str, SocketAddr)],
 ) -> Value {
     let held = held.iter().map(|(option, address)| json!([option, address.to_string()]));
+    let election = config.ensemble.as_ref().map(|own| ensemble::election_ports(own, members));
     json!({
         "state": reload::VERSION,
         "parcel": parcel::VERSION,
@@ -51,7 +52,7 @@ pub fn question(
         "are_files_verified": true,
         "fixed": fixed(config),
         "ports": held.collect::<Vec<_>>(),
-        "election_ports": election_ports(config),
+        "election_ports": election,
     })
 }
 
@@ -65,14 +66,6 @@ fn fixed(config: &ServerConfig) -> Value {
         ["dataLogDir", real(&config.data_log_dir)],
         ["myid", my_id.unwrap_or_default()],
     ])
-}
-
-/// Returns the election port if the member has only one, and cannot do without it.
-fn election_ports(config: &ServerConfig) -> Vec<(String, u16)> {
-    let Some(ensemble) = &config.ensemble else { return Vec::new() };
-    let [own] = ensemble.own_addresses() else { return Vec::new() };
-    let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-    vec![(host.to_owned(), own.election_port)]
 }
 
 /// Has the program answer the question.
@@ -240,15 +233,12 @@ fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     }
     let mut wanted = ports::wanted(config);
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
-    let resolve = |host: &str, port| (host, port).to_socket_addrs().ok()?.next();
-    let elections = election_ports(config);
-    let addresses = elections.iter().filter_map(|(host, port)| resolve(host, *port));
-    wanted.extend(addresses.map(|address| Wanted { option: ELECTION, address }));
-    held.extend(parcel::list(&question["election_ports"]).iter().filter_map(|port| {
-        let address = resolve(port[0].as_str()?, port[1].as_u64()?.try_into().ok()?)?;
-        Some((ELECTION.to_owned(), address))
-    }));
-    ports::try_new(&wanted, &held)
+    held.extend(ensemble::held_ports(question));
+    match &config.ensemble {
+        Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &held)?,
+        None => ports::try_new(&wanted, &held)?,
+    }
+    ensemble::check_leader(config, &question["leader"])
 }
 
 /// Checks that the audit log can be opened, without making it.

@@ -3,7 +3,7 @@
 
 use super::origin::{Program, cannot_run};
 use super::parcel::{self, Left, Parcel};
-use super::{Load, Orders, Refusal, Reloader, Speed, admission, check};
+use super::{Load, Orders, Refusal, Reloader, Speed, admission, check, ensemble};
 use crate::clients::reactor::{Reactor, SharedReactor};
 use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
 use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
@@ -23,7 +23,9 @@ use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
 use oxkeeper_replica::reload::{self, Busy, State, Tolerance};
+use oxkeeper_replica::request::ConnId;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -82,6 +84,8 @@ pub fn hand_over(
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
+    let mut before = Before::default();
+    before.note(&server.dispatcher);
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
     files.ensure(Depth::Full).map_err(unusable_files)?;
@@ -91,17 +95,41 @@ pub fn hand_over(
     let reactors: Vec<_> = server.reactors.iter().filter_map(Weak::upgrade).collect();
     let ports = server.ports(&reactors[0].lock());
     let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
-    check::ask(&program, &check::question(config, content.as_deref(), &held), orders)?;
-    let exec = Exec { reloader, server, reactors, program, content, callers, files: &files };
-    let mut dismissed = 0;
+    let members = server.dispatcher.core().peer().config().clone();
+    let question = check::question(config, &members, content.as_deref(), &held);
+    check::ask(&program, &question, orders)?;
+    let exec =
+        Exec { reloader, server, reactors, program, content, question, callers, files: &files };
     for _ in 1..ROUNDS {
-        match exec.round(&mut dismissed, orders) {
+        match exec.round(&mut before, orders) {
             Err(Refusal::Busy(reason)) => info!("Reload: trying again, since {reason}"),
             outcome => return outcome,
         }
         nap(orders, ENSEMBLE_INTERVAL)?;
     }
-    exec.round(&mut dismissed, orders)
+    exec.round(&mut before, orders)
+}
+
+/// What the server has had since the reload began. The result is measured against it.
+#[derive(Default)]
+struct Before {
+    was_serving: bool,
+    /// The connections with a session. Those that are not carried count as closed.
+    clients: BTreeSet<ConnId>,
+}
+
+impl Before {
+    fn note(&mut self, dispatcher: &Dispatcher) {
+        self.was_serving |= dispatcher.services.status.get().is_serving();
+        for reactor in &dispatcher.reactors {
+            self.note_clients(&unpoisoned(reactor.front.lock()));
+        }
+    }
+
+    fn note_clients(&mut self, front: &Front) {
+        let clients = front.connections().filter(|it| it.session != SessionId::NONE);
+        self.clients.extend(clients.map(|client| client.id));
+    }
 }
 
 /// Sleeps, unless the server has to stop.
@@ -274,26 +302,23 @@ fn stuck_log() -> Refusal {
 struct Rest<'a> {
     server: &'a Running,
     http: Pause,
-    /// Connections with TLS that have been ended.
-    dismissed: &'a mut usize,
 }
 
 impl Rest<'_> {
-    fn step(&mut self, step: ReloadStep) -> Result<Unfinished, Refusal> {
-        let left = self.server.step(step);
-        let left = left.ok_or_else(|| Refusal::Restart("a reactor is stalled".to_owned()))?;
-        *self.dismissed += left.dismissed;
-        Ok(left)
+    fn step(&self, step: ReloadStep) -> Result<Unfinished, Refusal> {
+        self.server.step(step).ok_or_else(|| Refusal::Restart("a reactor is stalled".to_owned()))
     }
 
     /// Takes no new connections, and lets finish what cannot be carried.
-    fn settle(&mut self, orders: &mut Orders) -> Result<(), Refusal> {
+    fn settle(&self, before: &mut Before, orders: &mut Orders) -> Result<(), Refusal> {
         let (services, begun) = (&self.server.dispatcher.services, Instant::now());
         self.server
             .http_ports
             .iter()
             .for_each(|(_, port)| oxkeeper_net::set_backlog(port, i32::MAX));
         loop {
+            // This step closes TLS connections.
+            before.note(&self.server.dispatcher);
             let left = self.step(ReloadStep::Settle)?;
             let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
             let limit = match () {
@@ -323,19 +348,20 @@ struct Exec<'a> {
     reactors: Vec<Arc<SharedReactor>>,
     program: Program<'a>,
     content: Option<Vec<u8>>,
+    question: Value,
     callers: &'a [UnixStream],
     files: &'a FileGuard,
 }
 
 impl Exec<'_> {
     /// Takes all steps behind the check. Afterwards the clients are served again.
-    fn round(&self, dismissed: &mut usize, orders: &mut Orders) -> Result<Infallible, Refusal> {
+    fn round(&self, before: &mut Before, orders: &mut Orders) -> Result<Infallible, Refusal> {
         let server = self.server;
         self.files.ensure(Depth::Quick).map_err(unusable_files)?;
         server.wait_for_leader(orders)?;
         let limit = server.weigh_pause(orders)?;
         hand_over::set_stopping(&server.dispatcher, true);
-        let refusal = self.pause(limit, dismissed, orders);
+        let refusal = self.pause(limit, before, orders);
         hand_over::set_stopping(&server.dispatcher, false);
         refusal
     }
@@ -344,13 +370,14 @@ impl Exec<'_> {
     fn pause(
         &self,
         limit: Duration,
-        dismissed: &mut usize,
+        before: &mut Before,
         orders: &mut Orders,
     ) -> Result<Infallible, Refusal> {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         server.step_down(orders)?;
-        let mut rest = Rest { server, http: Pause::begin(), dismissed };
-        rest.settle(orders)?;
+        self.check_leader(orders)?;
+        let rest = Rest { server, http: Pause::begin() };
+        rest.settle(before, orders)?;
         let (paused_ms, begun) = (clock::now_ms(), Instant::now());
         services.hold_reading(true);
         let mut was_asked = false;
@@ -362,7 +389,7 @@ impl Exec<'_> {
                 hand_over::ask(&server.dispatcher, Wish::Follow);
             }
             if !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY {
-                let busy = self.attempt(paused_ms, limit, *rest.dismissed, orders)?;
+                let busy = self.attempt(paused_ms, limit, before, orders)?;
                 if begun.elapsed() >= limit {
                     return Err(Refusal::Busy(format!("{busy}, after {} ms", limit.as_millis())));
                 }
@@ -371,13 +398,36 @@ impl Exec<'_> {
         }
     }
 
+    /// Has the new program connect to the leader. That comes after a leadership transfer, because
+    /// only a leader's quorum port is open.
+    fn check_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let dispatcher = &self.server.dispatcher;
+        let leader = || {
+            let core = dispatcher.core();
+            let peer = core.peer();
+            let leader =
+                peer.leader().filter(|leader| peer.is_serving() && *leader != peer.me())?;
+            Some(ensemble::describe_leader(peer.config(), leader))
+        };
+        let (Some(probed), begun) = (leader(), Instant::now()) else { return Ok(()) };
+        let mut question = self.question.clone();
+        question["leader"] = probed;
+        let Err(refusal) = check::ask(&self.program, &question, orders) else { return Ok(()) };
+        // The leader may have just stepped down for a reload of its own.
+        nap(orders, ENSEMBLE_INTERVAL)?;
+        let has_rejoined =
+            u128::from(dispatcher.services.uptime_ms()) + 1 < begun.elapsed().as_millis();
+        let has_changed = has_rejoined || leader().is_none();
+        Err(if has_changed { Refusal::Busy(Busy::Election.to_string()) } else { refusal })
+    }
+
     /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
     /// each wait meanwhile.
     fn attempt(
         &self,
         paused_ms: u64,
         limit: Duration,
-        dismissed: usize,
+        before: &mut Before,
         orders: &mut Orders,
     ) -> Result<Busy, Refusal> {
         let dispatcher = &*self.server.dispatcher;
@@ -409,13 +459,14 @@ impl Exec<'_> {
             )));
         }
         let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
-        let mut kept = BTreeSet::new();
+        let (mut kept, mut carried) = (BTreeSet::new(), BTreeSet::new());
         let exported = reload::export(now, &tree, &core, &fronts, |id, connection| {
             let reactor = &reactors[usize::from(id.front)];
             let socket = reactor.socket(id.slot).filter(|socket| socket.may_be_carried);
             let Some(socket) = socket else { return false };
             reactor.copy_buffers(id.slot, &mut connection.unread, &mut connection.unsent);
             connection.extra = parcel::encode_socket(socket.number, socket.begun_ms);
+            carried.insert(id);
             kept.insert(socket.number)
         });
         let mut state = match exported {
@@ -429,7 +480,11 @@ impl Exec<'_> {
         wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
         let later_callers = self.reloader.callers.lock();
         let mut parcel = self.pack(paused_ms, &state, &reactors[0], &later_callers);
-        parcel.closed = dismissed + leave_out(&reactors, &fronts, &kept, &mut parcel.left);
+        fronts.iter().for_each(|front| before.note_clients(front));
+        parcel.left = leave_out(&reactors, &fronts, &kept);
+        parcel.closed = before.clients.difference(&carried).count();
+        parcel.was_serving |= before.was_serving;
+        parcel.members = Some(reload::shown_config(&tree));
         state.extra = parcel.encode();
         let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
         // No further signal is received, so this is the last word.
@@ -475,6 +530,8 @@ impl Exec<'_> {
             callers: [numbers(self.callers), numbers(later_callers)],
             left: Vec::new(),
             closed: 0,
+            members: None,
+            repaired: services.health.file_damage().map(|it| (it.what, it.since_ms)),
             terms: admission::terms(
                 &services.config,
                 &services.schemes,
@@ -521,15 +578,13 @@ impl Exec<'_> {
     }
 }
 
-/// Lists the connections that are not among `kept`. Returns how many of them have a session and
-/// were not being closed anyway.
+/// Lists the connections that are not among `kept`.
 fn leave_out(
     reactors: &[MutexGuard<'_, Reactor>],
     fronts: &[&Front],
     kept: &BTreeSet<RawFd>,
-    left: &mut Vec<Left>,
-) -> usize {
-    let mut closed = 0;
+) -> Vec<Left> {
+    let mut left = Vec::new();
     for (reactor, front) in reactors.iter().zip(fronts) {
         for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
             let session = front.session(slot);
@@ -539,10 +594,9 @@ fn leave_out(
                     false => "it cannot be handed over",
                 };
                 super::taking::log_closing(session, socket.peer, reason);
-                closed += 1;
             }
             left.push(Left { number: socket.number, session, peer: socket.peer });
         }
     }
-    closed
+    left
 }

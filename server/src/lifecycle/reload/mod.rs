@@ -10,6 +10,7 @@
 //! | `orders` | the signals, none of which is lost |
 //! | `callers` | both ends of the socket over which `oxkeeper reload` learns the result |
 //! | `check` | the new program as a child, which says whether it could take over |
+//! | `ensemble` | the part of that check that concerns a member |
 //! | `pause` | how long the clients would wait |
 //! | `giving` | the old program's steps |
 //! | `parcel` | what the server adds to the state of the state machines |
@@ -20,6 +21,7 @@
 mod admission;
 mod callers;
 mod check;
+mod ensemble;
 mod giving;
 mod orders;
 mod origin;

@@ -31,7 +31,7 @@ pub struct Parcel {
     /// Connections that are not carried. The new program closes them: the exec would do it with a
     /// reset, which destroys the last replies.
     pub left: Vec<Left>,
-    /// Connections that have been closed for this reload, or are among `left` for that.
+    /// Client connections that were closed since the reload began, including those in `left`.
     pub closed: usize,
     /// See `admission`.
     pub terms: Value,
@@ -39,6 +39,10 @@ pub struct Parcel {
     pub endings: Value,
     /// Lines for the result.
     pub remarks: Vec<String>,
+    /// The content of `/zookeeper/config`. Oxkeeper 0.2.0 does not pass it.
+    pub members: Option<String>,
+    /// The damage to the files that was repaired last, and when.
+    pub repaired: Option<(String, u64)>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -73,6 +77,8 @@ impl Parcel {
             "terms": self.terms,
             "endings": self.endings,
             "remarks": self.remarks,
+            "members": self.members,
+            "repaired": self.repaired,
         });
         parcel.to_string().into_bytes()
     }
@@ -84,7 +90,7 @@ impl Parcel {
             parcel.as_object_mut().filter(|all| all.get("version") == Some(&json!(VERSION)))?;
         macro_rules! field {
             ($name:literal) => {
-                serde_json::from_value(parcel.remove($name)?).ok()?
+                serde_json::from_value(parcel.remove($name).unwrap_or_default()).ok()?
             };
         }
         let left: Vec<(RawFd, i64, SocketAddr)> = field!("left");
@@ -107,6 +113,8 @@ impl Parcel {
             terms: field!("terms"),
             endings: field!("endings"),
             remarks: field!("remarks"),
+            members: field!("members"),
+            repaired: field!("repaired"),
         })
     }
 }

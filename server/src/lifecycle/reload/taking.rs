@@ -14,12 +14,13 @@ use crate::sasl::LoginBook;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use log::{info, warn};
+use log::{Level, info, log, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::exec::inherit;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_monitor::four_letter::JavaAddress;
+use oxkeeper_monitor::health::{FileDamage, Repair};
 use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_net::{Admission, DescriptorSupply, Refusal, Stream, mio};
 use oxkeeper_proto::{Milestone, SessionId};
@@ -44,8 +45,8 @@ const INTERVAL: Duration = Duration::from_millis(1);
 /// How long new connections wait in the backlog for a member to serve. Later they are told that it
 /// does not.
 const BACKLOG_LIMIT: Duration = Duration::from_secs(2);
-/// How long the result waits for that.
-const RESULT_LIMIT: Duration = Duration::from_secs(10);
+/// The result waits `initLimit` for that, within these bounds. systemd gives a reload 90 s.
+const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
 /// Bound on the input that is discarded before a connection is closed.
 const MOST_DISCARDED_BYTES: u64 = 4 << 20;
 
@@ -73,6 +74,7 @@ pub struct Taken {
     callers: Vec<UnixStream>,
     http: Pause,
     watchdog: Notifier,
+    has_lost_state: bool,
 }
 
 fn inherit_as<T: From<OwnedFd>>(number: RawFd) -> io::Result<T> {
@@ -133,7 +135,15 @@ impl Heritage {
             ports,
             locks,
             later_callers: listener.map(|listener| (listener, later)),
-            taken: Taken { parcel, closed, kept: Vec::new(), callers, http, watchdog },
+            taken: Taken {
+                parcel,
+                closed,
+                kept: Vec::new(),
+                callers,
+                http,
+                watchdog,
+                has_lost_state: false,
+            },
         })
     }
 
@@ -209,7 +219,7 @@ impl Heritage {
     pub fn adopt(
         self,
         services: &Services,
-        (tree, tail): (&Tree, Option<Tail>),
+        (tree, tail): (&mut Tree, Option<Tail>),
         core: &mut Core,
         reactors: &[ReactorHandle],
     ) -> (Vec<Vec<Adopted>>, Taken) {
@@ -231,7 +241,14 @@ impl Heritage {
         }
         let mut fronts: Vec<_> = reactors.iter().map(|it| unpoisoned(it.front.lock())).collect();
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
+        let is_member = services.config.ensemble.is_some();
+        // A member gets what it lacks from its leader.
+        taken.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
+        if is_member && taken.parcel.members != Some(reload::shown_config(tree)) {
+            let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
+            reload::announce_config(tree, &shared, &services.schemes);
+        }
         let mut adopted: Vec<Vec<Adopted>> = reactors.iter().map(|_| Vec::new()).collect();
         let all = state.connections.into_iter().zip(admitted).zip(ids);
         for ((connection, (socket, begun_ms, admission)), id) in all {
@@ -305,9 +322,10 @@ impl Taken {
 
     /// Waits until the server serves, lets new connections in, and tells the result.
     pub fn finish(self, server: &Running, orders: &mut Orders) {
-        let Self { parcel, closed, kept, callers, http, watchdog } = self;
+        let Self { parcel, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.release();
-        let (status, begun) = (&server.dispatcher.services.status, Instant::now());
+        let Services { status, config, health, .. } = &*server.dispatcher.services;
+        let begun = Instant::now();
         let mut serves_within = |limit| {
             while parcel.was_serving && !status.get().is_serving() {
                 if begun.elapsed() > limit || orders.end().is_some() {
@@ -321,18 +339,13 @@ impl Taken {
         server.step(ReloadStep::Resume);
         drop(http);
         server.on_call.resume_endings(&parcel.endings);
-        let serves = serves_within(RESULT_LIMIT);
-        let mut text = format!(
-            "Reloaded after a pause of {} ms: {} connections kept, {} closed",
-            clock::now_ms().saturating_sub(parcel.paused_ms),
-            kept.len(),
-            parcel.closed
-        );
-        info!("{text}");
-        let mut remarks = parcel.remarks;
-        if !serves {
-            remarks.push("This member has not found its leader yet: see its log".to_owned());
-        }
+        let ticks = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.options.init_limit);
+        let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
+        let limit = Duration::from_millis(limit_ms.clamp(RESULT_LIMITS_MS.0, RESULT_LIMITS_MS.1));
+        let failure = match serves_within(limit) {
+            false => Some("this member has not rejoined the ensemble. Do not reload other members"),
+            true => has_lost_state.then_some("the data files did not hold the previous state"),
+        };
         let has_ended = |(id, session): &&(ConnId, SessionId)| {
             let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());
             let is_served = front.is_open(id.slot) && front.session(id.slot) == *session;
@@ -340,17 +353,28 @@ impl Taken {
         };
         // A member closes them if its leader answers too late, or sends a snapshot.
         let ended = server.dispatcher.links.as_ref().map(|_| kept.iter().filter(has_ended).count());
-        if let Some(ended @ 1..) = ended {
-            remarks.push(format!("{ended} of the kept connections have ended since"));
+        let ended = ended.unwrap_or(0);
+        let pause_ms = clock::now_ms().saturating_sub(parcel.paused_ms);
+        let mut outcome =
+            Outcome::replaced(failure, pause_ms, kept.len() - ended, parcel.closed + ended);
+        let level = if failure.is_some() { Level::Error } else { Level::Info };
+        outcome.text.lines().for_each(|line| log!(level, "{line}"));
+        let mut remarks = parcel.remarks;
+        if let Some((what, since_ms)) = parcel.repaired {
+            let damage = FileDamage { what, since_ms, repair: Repair::Done };
+            if damage.is_reported(clock::now_ms()) && health.file_damage().is_none() {
+                remarks.push(format!("The data files were repaired ({})", damage.what));
+                health.set_file_damage(damage);
+            }
         }
         for remark in remarks {
             warn!("Reload: {remark}");
-            text = format!("{text}\n{remark}");
+            outcome.text += &format!("\n{remark}");
         }
         for (socket, ..) in closed {
             // Unread input would cause a reset.
             let _ = io::copy(&mut socket.take(MOST_DISCARDED_BYTES), &mut io::sink());
         }
-        callers::tell(callers, &Outcome { exit_code: 0, text });
+        callers::tell(callers, &outcome);
     }
 }

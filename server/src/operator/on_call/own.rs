@@ -45,6 +45,7 @@ pub fn answer_member(on_call: &OnCall, asked: Asked) {
 pub fn answer(on_call: &OnCall, question: &Value) -> Value {
     let session = question["session"].as_str().and_then(session_of);
     match (question["ask"].as_str().unwrap_or_default(), session) {
+        ("serving", _) => on_call.dispatcher.services.status.get().is_serving().into(),
         ("heaviest", _) => figures(on_call, HEAVIEST, None),
         ("client", Some(session)) => client(on_call, session),
         ("lock", _) => lock(on_call, question),

@@ -1,0 +1,95 @@
+//! Files are damaged under a running server, which then holds the only good copy.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use oxkeeper_compat_tests::ensemble::Ensemble;
+use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
+use oxkeeper_compat_tests::wire::{op, request};
+
+use crate::client::Client;
+use crate::{OURS, Standalone, plan};
+
+fn health(server: &Server) -> String {
+    four_letter(server.address(), b"hlth").expect("an answer")
+}
+
+fn assert_has(server: &Server, paths: &[&str]) {
+    let mut client = Client::open(server.address());
+    paths.iter().for_each(|path| client.must(&request::read(op::EXISTS, path, false)));
+}
+
+#[test]
+fn a_reload_repairs_the_files_first() {
+    let changes: [fn(&Path) -> std::io::Result<()>; 2] = [
+        |files| File::options().write(true).open(files.join("log.1"))?.write_all_at(b"wrong", 120),
+        |files| fs::remove_dir_all(files),
+    ];
+    for change in changes {
+        let Standalone { server, .. } = &mut Standalone::start(|options| options);
+        let mut client = Client::open(server.address());
+        client.must(&request::create("/before", ""));
+        server.pause();
+        change(&server.data_directory().join("version-2")).expect("our files");
+        server.resume();
+        assert!(reload(server).contains("repaired") && health(server).contains("repaired"));
+        client.must(&request::create("/after", ""));
+        server.kill();
+        server.restart();
+        assert_has(server, &["/before", "/after"]);
+    }
+}
+
+#[test]
+fn a_stop_saves_what_went_into_a_removed_log() {
+    let Standalone { server, .. } = &mut Standalone::start(|options| options);
+    let mut client = Client::open(server.address());
+    fs::remove_file(server.data_directory().join("version-2/log.1")).expect("the open log");
+    client.must(&request::create("/after", ""));
+    server.terminate();
+    server.restart();
+    assert_has(server, &["/after"]);
+}
+
+#[test]
+fn without_a_repair_there_is_no_reload_and_no_write() {
+    let Standalone { server, .. } = &Standalone::start(|options| options);
+    let [mut reader, mut writer] = [0, 1].map(|_| Client::open(server.address()));
+    writer.must(&request::create("/before", ""));
+    let files = server.data_directory().join("version-2");
+    fs::write(files.join("snapshot.ffff"), "foreign").expect("writable");
+    fs::remove_file(files.join("log.1")).expect("the open log");
+
+    let outcome = try_reload(server.process_id());
+    assert!(outcome.code == Some(BROKEN) && outcome.errors.contains("ffff"), "{outcome:?}");
+    assert!(health(server).contains("a restart would lose data"));
+    writer.send(&request::create("/refused", ""));
+    assert!(writer.try_reply().is_none_or(|(error, _)| error != 0));
+    reader.must(&request::read(op::EXISTS, "/before", false));
+
+    fs::remove_file(files.join("snapshot.ffff")).expect("written");
+    reload(server);
+    reader.must(&request::create("/refused", ""));
+    assert_has(server, &["/before"]);
+}
+
+#[test]
+fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("reload repairs", &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    for (index, member) in ensemble.members.iter().enumerate() {
+        let mut client = Client::open(member.server.address());
+        let data = member.server.data_directory();
+        fs::rename(data.join("version-2"), data.join("gone")).expect("our files");
+        reload(&member.server);
+        client.must(&request::create(&format!("/{index}"), ""));
+    }
+    (0..3).for_each(|index| ensemble.kill(index));
+    // Two members elect a leader only if neither counts as new.
+    (0..2).for_each(|index| ensemble.spawn(index));
+    let leader = ensemble.wait_for_leader_among(&[0, 1]);
+    assert_has(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
+}

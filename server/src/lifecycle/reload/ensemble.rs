@@ -1,0 +1,92 @@
+//! The part of the check that concerns a member: could the new process bind its election port, and
+//! join the leader?
+
+use super::parcel;
+use super::ports::{self, Wanted};
+use crate::peers::probe;
+use crate::peers::security::LinkSecurity;
+use oxkeeper_config::{EnsembleConfig, ServerConfig};
+use oxkeeper_zab::{Config, HostPort, LearnerPort, MemberAddress, Sid};
+use serde_json::{Value, json};
+use std::net::{Ipv6Addr, SocketAddr};
+
+const ELECTION: &str = "the election port";
+
+fn addresses(members: &Config, sid: Sid) -> &[MemberAddress] {
+    members.members.get(&sid).map_or(&[], |member| &member.addresses)
+}
+
+/// Returns the hosts and ports on which this member takes votes under `members`.
+pub fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(String, u16)> {
+    let port = |own: &MemberAddress| {
+        let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
+        (host.to_owned(), own.election_port)
+    };
+    addresses(members, ensemble.my_id).iter().map(port).collect()
+}
+
+/// Describes the leader for [`check_leader`].
+pub fn describe_leader(members: &Config, leader: Sid) -> Value {
+    let ports = addresses(members, leader).iter().map(|address| address.election_port);
+    json!({"id": leader.0, "election_ports": ports.collect::<Vec<_>>()})
+}
+
+/// Returns the election ports of the running server.
+pub fn held_ports(question: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
+    parcel::list(&question["election_ports"]).iter().filter_map(|held| {
+        let (host, port) = (held[0].as_str()?, held[1].as_u64()?.try_into().ok()?);
+        // The port is held even if its host name no longer resolves.
+        let anywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
+        Some((ELECTION.to_owned(), probe::own_address(host, port).unwrap_or(anywhere)))
+    })
+}
+
+/// Checks that an election port can be bound together with the `other` ports.
+pub fn check_ports(
+    ensemble: &EnsembleConfig,
+    other: &[Wanted],
+    held: &[(String, SocketAddr)],
+) -> Result<(), String> {
+    any_of(election_ports(ensemble, &ensemble.config), |(host, port)| {
+        let address = probe::own_address(&host, port)
+            .map_err(|error| format!("cannot resolve this server's host name {host}: {error}"))?;
+        ports::try_new(&[other, &[Wanted { option: ELECTION, address }]].concat(), held)
+    })
+}
+
+/// Checks that the configuration leads to the leader, and that authentication succeeds there.
+pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String> {
+    let Some((ensemble, id)) = config.ensemble.as_ref().zip(leader["id"].as_i64()) else {
+        return Ok(());
+    };
+    // Such an observer may have no route to the leader.
+    if ensemble.is_observer && ensemble.options.observer_master_port.is_some() {
+        return Ok(());
+    }
+    let connect = |to: HostPort, security| {
+        probe::connect(&to, security)
+            .map_err(|error| format!("cannot join the leader, server {id}, at {to}: {error}"))
+    };
+    let quorum = ensemble.learner_addresses(Sid(id), LearnerPort::Quorum);
+    if quorum.is_empty() {
+        return Err(format!("the configuration has no address of the leader, server {id}"));
+    }
+    let security = LinkSecurity::open(config).map_err(|failure| failure.message)?;
+    any_of(quorum, |to| connect(to, security.as_deref()))?;
+    // Only a changed election port is tried: an ensemble can work with one direction blocked.
+    any_of(addresses(&ensemble.reached().0, Sid(id)), |address| {
+        let is_same =
+            parcel::list(&leader["election_ports"]).contains(&address.election_port.into());
+        if is_same { Ok(()) } else { connect(address.election(), None) }
+    })
+}
+
+/// One of a member's addresses is enough. Returns the last error if all fail.
+fn any_of<T>(
+    addresses: impl IntoIterator<Item = T>,
+    attempt: impl Fn(T) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut addresses = addresses.into_iter();
+    let first = addresses.next().map_or(Ok(()), &attempt);
+    addresses.fold(first, |outcome, address| outcome.or_else(|_| attempt(address)))
+}

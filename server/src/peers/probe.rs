@@ -1,0 +1,53 @@
+//! Tries addresses and credentials as a start would use them, without joining the ensemble.
+
+use super::connection::Connection;
+use super::names;
+use super::security::LinkSecurity;
+use super::stages::{Greeting, Stages};
+use oxkeeper_net::{Stream, mio};
+use oxkeeper_zab::HostPort;
+use std::io::{self, ErrorKind, Read as _};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// In TLS 1.3 a server rejects a certificate after the client has finished its handshake.
+const ALERT_DELAY: Duration = Duration::from_millis(200);
+
+/// Returns the address to which a member would bind.
+///
+/// # Errors
+/// The host name does not resolve.
+pub fn own_address(host: &str, port: u16) -> io::Result<SocketAddr> {
+    names::first_choice(&names::look_up(host, port)?).ok_or(ErrorKind::NotFound.into())
+}
+
+/// Connects to another member, authenticates, and closes the connection.
+///
+/// # Errors
+/// The step that has failed.
+pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()> {
+    let mut socket = Err(ErrorKind::NotFound.into());
+    for address in names::look_up(&to.host, to.port)? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+    }
+    let socket = socket?;
+    let Some(security) = security else { return Ok(()) };
+    socket.set_nonblocking(true)?;
+    let address = socket.peer_addr()?;
+    let stream = Stream::from(mio::net::TcpStream::from_std(socket)).into();
+    let connection = Connection { stream, address, token: mio::Token(0) };
+    let mut ready = Stages::new(connection, HANDSHAKE_TIMEOUT)?
+        .dial(security, &to.host, Greeting::default())
+        .map_err(|refused| io::Error::other(refused.reason))?;
+    if security.tls.as_ref().is_none_or(|tls| !tls.dials) {
+        return Ok(());
+    }
+    std::thread::sleep(ALERT_DELAY);
+    match ready.connection.stream.read(&mut [0]) {
+        Ok(0) => Err(ErrorKind::ConnectionAborted.into()),
+        Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
+        _ => Ok(()),
+    }
+}
