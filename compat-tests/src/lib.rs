@@ -27,6 +27,7 @@ pub mod mask;
 pub mod network;
 pub mod porcupine;
 pub mod random;
+pub mod released;
 pub mod reload;
 pub mod scripts;
 mod shared_classes;

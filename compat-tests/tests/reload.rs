@@ -31,6 +31,7 @@ use std::path::Path;
 use client::{CHANGED, CHILDREN, CREATED, Client, DELETED, NO_AUTH, PERSISTENT, RECURSIVE};
 use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, run_fixed_cases};
+use oxkeeper_compat_tests::released;
 use oxkeeper_compat_tests::reload::{Installation, reload, try_reload};
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_program,
@@ -326,6 +327,39 @@ fn clients_of_members_keep_everything() {
             assert_ne!(ensemble.mode(index), Some(Mode::Leader));
         }
     });
+}
+
+/// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
+#[test]
+#[ignore = "needs the repository's history, and minutes to build that release"]
+fn version_0_2_0_reloads_into_this_one_with_its_clients() {
+    let build = || released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
+    let old = std::env::var_os("OXKEEPER_0_2_0_BIN").map_or_else(build, Into::into);
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OURS; 3], &[]));
+    let installations = [0, 1, 2].map(|at| Installation::of(&mut ensemble.members[at].server));
+    installations.iter().for_each(|installation| installation.link(&old));
+    ensemble.start_led_by(2);
+    for index in [0, 2, 1] {
+        let (server, other) = (&ensemble.members[index].server, ensemble.address((index + 1) % 3));
+        let is_old = || four_letter(server.address(), b"srvr").expect("served").contains("-0.2.0");
+        assert!(is_old());
+        nobody_notices(server, &installations[index], Some(other), &format!("/{index}"));
+        assert!(!is_old());
+    }
+
+    let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
+    server.kill();
+    installation.link(&old);
+    server.restart();
+    installation.link(&oxkeeper_program());
+    // 0.2.0 does not verify its files, so the new binary has to.
+    let snapshot = server.data_directory().join("version-2/snapshot.0");
+    let intact = fs::read(&snapshot).expect("the first snapshot");
+    fs::write(&snapshot, [&intact[..40], &intact[41..]].concat()).expect("writable");
+    assert!(try_reload(server.process_id()).errors.contains("failed verification"));
+    fs::write(&snapshot, intact).expect("writable");
+    nobody_notices(server, installation, None, "/standalone");
 }
 
 /// A ZooKeeper leader does not tell whether a session has moved during the pause.

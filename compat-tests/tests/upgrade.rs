@@ -6,7 +6,6 @@
 //! program to take in its place.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -14,9 +13,9 @@ use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, received_synchronisations,
 };
+use oxkeeper_compat_tests::released::{self, must};
 use oxkeeper_compat_tests::subject::{
-    Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_program, target_directory,
-    workspace,
+    Subject, TemporaryDirectory, applied_zxid, four_letter, oxkeeper_program, workspace,
 };
 use oxkeeper_compat_tests::tools::run;
 use oxkeeper_compat_tests::writer::assert_consistent;
@@ -270,57 +269,12 @@ fn banner_of(program: &Path) -> String {
 
 fn previous_program() -> PathBuf {
     let given = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
-    let program = given.map_or_else(build_previous_program, |path| workspace().join(path));
+    let program = given.map_or_else(
+        || released::build(PREVIOUS_VERSION, PREVIOUS_SOURCE),
+        |path| workspace().join(path),
+    );
     let banner = banner_of(&program);
     assert!(banner.starts_with(&format!("oxkeeper {PREVIOUS_VERSION}")), "{banner}");
     assert_ne!(banner, banner_of(&oxkeeper_program()), "both programs are the same release");
     program
-}
-
-fn build_previous_program() -> PathBuf {
-    let git = || {
-        let mut git = Command::new("git");
-        git.current_dir(workspace());
-        git
-    };
-    let is_known = |name: &&str| {
-        let found = git().args(["cat-file", "-e", &format!("{name}^{{commit}}")]).output();
-        found.expect("git is installed").status.success()
-    };
-    let tag = format!("v{PREVIOUS_VERSION}");
-    let source = [&tag, PREVIOUS_SOURCE].into_iter().find(is_known).unwrap_or_else(|| {
-        panic!(
-            "this copy of the repository lacks version {PREVIOUS_VERSION}: run `git fetch \
-             --unshallow --tags`, or name its program in OXKEEPER_PREVIOUS_BIN"
-        )
-    });
-
-    let directory = target_directory().join("released").join(PREVIOUS_VERSION);
-    fs::create_dir_all(&directory).expect("a directory below target");
-    let archive = directory.join("source.tar");
-    must(git().args(["archive", source, "--output"]).arg(&archive));
-    // The files get the time of the commit, so a second run compiles nothing.
-    must(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
-    let mut cargo = Command::new("cargo");
-    cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
-    for setting in [
-        "opt-level=0",
-        "package.\"*\".opt-level=0",
-        "debug=false",
-        "incremental=false",
-        // As in the program that was released.
-        "debug-assertions=false",
-        "overflow-checks=false",
-    ] {
-        cargo.arg("--config").arg(format!("profile.dev.{setting}"));
-    }
-    must(cargo.current_dir(&directory));
-    directory.join("target/debug/oxkeeper")
-}
-
-/// Runs a command that has to succeed, and returns its output.
-fn must(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }

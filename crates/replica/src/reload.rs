@@ -11,7 +11,7 @@ mod format;
 mod state;
 
 pub use format::{FormatError, VERSION, understands};
-pub use state::{Connection, ParkedRead, Serving, State, TrackedSession};
+pub use state::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
 
 use crate::apply::{Commit, Outcome, apply};
 use crate::core::Core;
@@ -80,9 +80,26 @@ pub fn export(
     tree: &Tree,
     core: &Core,
     fronts: &[&Front],
-    mut attach: impl FnMut(ConnId, &mut Connection) -> bool,
+    attach: impl FnMut(ConnId, &mut Connection) -> bool,
 ) -> Result<State, Busy> {
-    let mut state = core.export(now, tree)?;
+    let (mut state, ids) = export_connections(now, tree, core, fronts, attach)?;
+    export_watches(fronts, &ids, &mut state);
+    Ok(state)
+}
+
+/// The first half of [`export`], which is quick and yields the deadlines. Also returns the id of
+/// each connection of the state.
+///
+/// # Errors
+/// As [`export`].
+pub fn export_connections(
+    now: Now,
+    tree: &Tree,
+    core: &Core,
+    fronts: &[&Front],
+    mut attach: impl FnMut(ConnId, &mut Connection) -> bool,
+) -> Result<(State, Vec<ConnId>), Busy> {
+    let (mut state, mut ids) = (core.export(now, tree)?, Vec::new());
     fronts.iter().try_for_each(|front| front.check_stopped(now, &state))?;
     for front in fronts {
         for (id, mut connection) in front.export() {
@@ -90,12 +107,21 @@ pub fn export(
                 || core.describe(tree, &state, id, &mut connection);
             if is_home && attach(id, &mut connection) {
                 state.connections.push(connection);
+                ids.push(id);
             }
         }
     }
     let bars: BTreeMap<_, _> = fronts.iter().flat_map(|front| front.bars()).collect();
     state.bars = bars.into_iter().collect();
-    Ok(state)
+    Ok((state, ids))
+}
+
+/// The second half of [`export`], which may take long.
+pub fn export_watches(fronts: &[&Front], ids: &[ConnId], state: &mut State) {
+    for (number, front) in (0..).zip(fronts) {
+        let all = ids.iter().copied().zip(&mut state.connections);
+        front.export_watches(all.filter(|(id, _)| id.front == number), &mut state.paths);
+    }
 }
 
 /// Installs a state in a new core and its new fronts, before the first output of the core is
@@ -121,7 +147,7 @@ pub fn adopt(
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
             return None;
         }
-        let id = fronts[index % fronts.len()].adopt(now, tree, connection)?;
+        let id = fronts[index % fronts.len()].adopt(now, tree, connection, &state.paths)?;
         if has_session {
             core.adopt(state, id, connection);
         }

@@ -15,7 +15,7 @@ use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::reload::{
-    Busy, Connection, FormatError, ParkedRead, Serving, State, TrackedSession, adopt, export,
+    Busy, Connection, FormatError, ParkedRead, Paths, Serving, State, TrackedSession, adopt, export,
 };
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::watches::Kinds;
@@ -27,9 +27,11 @@ use std::sync::Arc;
 /// Written from the table in `docs/internals/reload.md`. It never changes: later releases are
 /// handed such bytes by earlier ones.
 const VERSION_1: &[u8] = include_bytes!("vectors/reload-1.bin");
+const VERSION_2: &[u8] = include_bytes!("vectors/reload-2.bin");
 
-fn state_of_version_1() -> State {
+fn state_of_the_vectors() -> State {
     let kinds = |bits| Kinds::from_bits(bits).unwrap();
+    let mut paths = Paths::default();
     let first = Connection {
         peer: "10.0.0.7:40000".parse().unwrap(),
         session: SessionId(0x201),
@@ -45,7 +47,7 @@ fn state_of_version_1() -> State {
         has_strayed: true,
         offered: 0xfc,
         identities: vec![Identity::new("ip", "10.0.0.7"), Identity::new("sasl", "zoë")],
-        watches: vec![("/a".into(), kinds(0x03)), ("/b".into(), kinds(0x1c))],
+        watches: vec![(paths.push("/a"), kinds(0x03)), (paths.push("/b"), kinds(0x1c))],
         statistics: vec![5, 6],
         parked: vec![ParkedRead {
             xid: 9,
@@ -100,35 +102,39 @@ fn state_of_version_1() -> State {
         }],
         heard: vec![(SessionId(0x201), 6000)],
         bars: vec![(SessionId(0x105), 95_000)],
+        paths,
         connections: vec![first, second],
         extra: b"{}".to_vec(),
     }
 }
 
 #[test]
-fn version_1_has_these_bytes() {
-    assert_eq!(State::decode(VERSION_1), Ok(state_of_version_1()));
-    assert_eq!(state_of_version_1().encode(), VERSION_1);
-    assert!(!format!("{:?}", state_of_version_1()).contains("zoë"), "no identity reaches a log");
+fn each_version_has_these_bytes() {
+    assert_eq!(State::decode(VERSION_2), Ok(state_of_the_vectors()));
+    assert_eq!(State::decode(VERSION_1), Ok(state_of_the_vectors()));
+    assert_eq!(state_of_the_vectors().encode(), VERSION_2);
+    assert!(!format!("{:?}", state_of_the_vectors()).contains("zoë"), "no identity reaches a log");
 }
 
 #[test]
 fn damaged_bytes_are_refused_or_are_the_only_encoding_of_another_state() {
-    for length in 0..VERSION_1.len() {
+    for length in 0..VERSION_2.len() {
         let expected = if length < 8 { FormatError::Foreign } else { FormatError::Truncated };
-        assert_eq!(State::decode(&VERSION_1[..length]), Err(expected), "{length} bytes");
+        assert_eq!(State::decode(&VERSION_2[..length]), Err(expected), "{length} bytes");
     }
-    assert_eq!(State::decode(&[VERSION_1, &[0]].concat()), Err(FormatError::Invalid("end")));
+    assert_eq!(State::decode(&[VERSION_2, &[0]].concat()), Err(FormatError::Invalid("end")));
     let mut accepted = 0;
-    for (at, value) in (0..VERSION_1.len()).flat_map(|at| (0..=255).map(move |value| (at, value))) {
-        let mut bytes = VERSION_1.to_vec();
+    for (at, value) in (0..VERSION_2.len()).flat_map(|at| (0..=255).map(move |value| (at, value))) {
+        let mut bytes = VERSION_2.to_vec();
         bytes[at] = value;
         match State::decode(&bytes) {
             Ok(state) => {
                 assert_eq!(state.encode(), bytes, "byte {at} is {value}");
                 accepted += 1;
             }
-            Err(error) if at == 11 => assert_eq!(error, FormatError::Version(value.into())),
+            Err(error) if at == 11 && value != 1 => {
+                assert_eq!(error, FormatError::Version(value.into()))
+            }
             Err(_) => {}
         }
     }
@@ -370,6 +376,18 @@ fn connections_keep_identities_statistics_and_each_kind_of_watch() {
     for (id, (_, events)) in ids[1..].iter().zip(watches) {
         assert_eq!(server.received(id.unwrap()), vec![(-1, 0); events], "{id:?}");
     }
+}
+
+#[test]
+fn a_path_is_transferred_once_for_all_its_watchers() {
+    let (mut server, path) = (Server::new(LocalSessions::Off), "/shared");
+    for _ in 0..3 {
+        let watcher = server.accept();
+        server.open(watcher, 6000);
+        server.send(watcher, &watch(1, OpCode::EXISTS, path));
+    }
+    let bytes = server.export().unwrap().encode();
+    assert_eq!(bytes.windows(path.len()).filter(|text| *text == path.as_bytes()).count(), 1);
 }
 
 #[test]

@@ -3,9 +3,12 @@
 use crate::within;
 use oxkeeper_replica::reload::State;
 
-/// Each state has one encoding, so whatever is decoded is written as the same bytes.
+/// Each state has one encoding in the present version. One of an earlier version can be passed on.
 pub fn reload_state(bytes: &[u8]) {
     if let Ok(state) = within(bytes, 16, State::decode) {
-        assert_eq!(state.encode(), bytes);
+        let encoded = state.encode();
+        let is_same_version = encoded[..12] == bytes[..12];
+        assert!(encoded == bytes || !is_same_version);
+        assert_eq!(State::decode(&encoded), Ok(state));
     }
 }

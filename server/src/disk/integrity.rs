@@ -104,7 +104,8 @@ impl FileGuard {
         }
         let applied = dispatcher.tree().last_zxid();
         self.store().prepare_repair(&damage, applied)?;
-        self.snapshots.hurry();
+        // The highest urgency: a crash before the snapshot is complete loses data.
+        (0..2).for_each(|_| self.snapshots.hurry());
         self.snapshots.take(dispatcher)?;
         self.store().finish_repair(&damage)
     }

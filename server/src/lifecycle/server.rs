@@ -337,11 +337,9 @@ impl Opened {
                 unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease())
             });
         }
-        let (adopted, taken) = heritage
-            .map(|(heritage, tail)| {
-                heritage.adopt(&services, (&mut tree, tail), &mut core, &reactors)
-            })
-            .unzip();
+        let installed = heritage.map(|(heritage, tail)| {
+            heritage.adopt(&services, (&mut tree, tail), &mut core, &reactors)
+        });
         let mut threads = ThreadGroup::default();
         // The waker of the log's queue needs the thread, and the thread needs what is made below.
         let (to_log, receiver) = mpsc::sync_channel::<TransactionWriter>(1);
@@ -388,10 +386,12 @@ impl Opened {
         let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
         let membership = Membership::start(&mut threads, &dispatcher, &tasks)?;
         operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
-        if taken.is_some() {
+        if installed.is_some() {
             // The fronts have to know what is served before they read what was carried over.
             dispatcher.handle(clock::now(), []);
         }
+        let count = dispatcher.reactors.len();
+        let (adopted, taken) = installed.map(|it| it.release(&services, count)).unzip();
         let reactors = start_reactors(
             &mut threads,
             &dispatcher,

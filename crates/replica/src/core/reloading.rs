@@ -55,6 +55,7 @@ impl Core {
             sessions,
             heard,
             bars: Vec::new(),
+            paths: Default::default(),
             connections: Vec::new(),
             extra: Vec::new(),
         })

@@ -5,7 +5,7 @@ use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, 
 use crate::core::{Core, Input};
 use crate::frame;
 use crate::inbox::Service;
-use crate::reload::{self, Busy, ParkedRead, Serving, State, Tolerance};
+use crate::reload::{self, Busy, ParkedRead, Paths, Serving, State, Tolerance};
 use crate::request::{ConnId, Now, Parked};
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
@@ -73,7 +73,24 @@ impl Front {
         if is_done { Ok(()) } else { Err(Busy::Work) }
     }
 
-    /// Returns the connections that can be carried, without what the core knows of them.
+    /// Adds the watches of these connections, and each watched path once.
+    pub(crate) fn export_watches<'a>(
+        &self,
+        connections: impl Iterator<Item = (ConnId, &'a mut reload::Connection)>,
+        paths: &mut Paths,
+    ) {
+        let (watches, mut indexes) = (self.shared.watches(), Vec::new());
+        for (id, connection) in connections {
+            for (number, path, kinds) in watches.all_of(id.slot) {
+                indexes.resize(indexes.len().max(number as usize + 1), None);
+                let index = indexes[number as usize].get_or_insert_with(|| paths.push(path));
+                connection.watches.push((*index, kinds));
+            }
+            connection.watches.shrink_to_fit();
+        }
+    }
+
+    /// Returns the connections that can be carried, without watches and what the core knows.
     pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, reload::Connection)> {
         let slots = (0..self.slot_count()).filter(|slot| self.can_be_carried(*slot));
         slots.map(|slot| (self.id(slot), self.describe(slot)))
@@ -105,7 +122,6 @@ impl Front {
         let (parked, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();
         let unread = put_off(request.as_deref().into_iter().chain(delayed), &mut stats);
-        let watches = self.shared.watches();
         let parked = parked.map(|read| ParkedRead {
             xid: read.xid,
             op: read.op.into(),
@@ -127,7 +143,7 @@ impl Front {
             has_strayed: false,
             offered: keeper.0.into(),
             identities: identities.to_vec(),
-            watches: watches.all_of(slot).map(|(path, kinds)| (path.into(), kinds)).collect(),
+            watches: Vec::new(),
             statistics: to_numbers(&stats),
             parked: parked.collect(),
             unread,
@@ -179,6 +195,7 @@ impl Front {
         now: Now,
         tree: &Tree,
         carried: &reload::Connection,
+        paths: &Paths,
     ) -> Option<ConnId> {
         let mark = Features(u8::try_from(carried.offered).ok()?);
         let identities = Arc::new(carried.identities.clone());
@@ -211,7 +228,7 @@ impl Front {
         }
         let mut watches = self.shared.change_watches();
         for (path, kinds) in carried.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
-            watches.restore(path, slot, *kinds);
+            watches.restore(paths.get(*path), slot, *kinds);
         }
         Some(self.id(slot))
     }

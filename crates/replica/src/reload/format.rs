@@ -3,23 +3,24 @@
 //! The writer and the reader are different releases, so the bytes of a version never change. The
 //! decoder takes only what the encoder can write, and only values with which the core can compute.
 
-use super::{Connection, ParkedRead, Serving, State, TrackedSession};
+use super::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
 use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
 use oxkeeper_auth::Identity;
+use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_zab::Tenure;
 use std::fmt;
 
 /// The version that this release writes.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"OXRELOAD";
 /// No clock gets so far, and sums of such times do not overflow.
 const LATEST_MS: u64 = 1 << 60;
 
 /// Returns whether this release reads a version.
 pub fn understands(version: u32) -> bool {
-    version == VERSION
+    (1..=VERSION).contains(&version)
 }
 
 /// Why bytes are not a [`State`].
@@ -41,7 +42,7 @@ impl fmt::Display for FormatError {
             Self::Foreign => f.write_str("the bytes are not the state of a reload"),
             Self::Version(version) => write!(
                 f,
-                "the state has version {version} and this program reads version {VERSION}: \
+                "the state has version {version} and this program reads up to {VERSION}: \
                  restart the server instead of reloading it"
             ),
             Self::Truncated => f.write_str("the state ends too early"),
@@ -56,13 +57,20 @@ impl State {
     /// Returns the bytes of [`VERSION`]. They contain identities and unread credentials, so they
     /// must not be written to a disk.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Encoder(MAGIC.to_vec());
-        out.u32(VERSION);
-        out.state(self);
-        out.0
+        let mut bytes = Vec::new();
+        self.encode_to(|piece| bytes.extend_from_slice(piece));
+        bytes
     }
 
-    /// Reads what [`State::encode`] has written.
+    /// Passes the bytes of [`State::encode`] on in small pieces.
+    pub fn encode_to(&self, mut write: impl FnMut(&[u8])) {
+        write(MAGIC);
+        let mut out = Encoder(write);
+        out.u32(VERSION);
+        out.state(self);
+    }
+
+    /// Reads what [`State::encode`] has written, in this release or an earlier one.
     ///
     /// # Errors
     /// The bytes are something else, or of another version.
@@ -72,14 +80,14 @@ impl State {
         if !understands(version) {
             return Err(FormatError::Version(version));
         }
-        let state = input.state()?;
+        let state = input.state(version)?;
         if input.0.is_empty() { Ok(state) } else { Err(FormatError::Invalid("end")) }
     }
 }
 
-struct Encoder(Vec<u8>);
+struct Encoder<W>(W);
 
-impl Encoder {
+impl<W: FnMut(&[u8])> Encoder<W> {
     fn state(&mut self, state: &State) {
         self.u64(state.stopped_ms);
         self.i64(state.server);
@@ -114,6 +122,8 @@ impl Encoder {
             out.i64(session.0);
             out.u64(*until_ms);
         });
+        self.u64(state.paths.count().into());
+        (0..state.paths.count()).for_each(|index| self.bytes(state.paths.get(index).as_bytes()));
         self.list(&state.connections, Self::connection);
         self.bytes(&state.extra);
     }
@@ -139,7 +149,7 @@ impl Encoder {
             out.bytes(identity.id.as_bytes());
         });
         self.list(&connection.watches, |out, (path, kinds)| {
-            out.bytes(path.as_bytes());
+            out.u32(*path);
             out.u8(kinds.bits());
         });
         self.list(&connection.statistics, |out, number| out.u64(*number));
@@ -158,16 +168,16 @@ impl Encoder {
         match address {
             SocketAddr::V4(address) => {
                 self.u8(4);
-                self.0.extend(address.ip().octets());
+                self.0(&address.ip().octets());
             }
             SocketAddr::V6(address) => {
                 self.u8(6);
-                self.0.extend(address.ip().octets());
+                self.0(&address.ip().octets());
                 self.u32(address.flowinfo());
                 self.u32(address.scope_id());
             }
         }
-        self.0.extend(address.port().to_be_bytes());
+        self.0(&address.port().to_be_bytes());
     }
 
     fn list<T>(&mut self, items: &[T], mut item: impl FnMut(&mut Self, &T)) {
@@ -177,7 +187,7 @@ impl Encoder {
 
     fn bytes(&mut self, bytes: &[u8]) {
         self.u64(bytes.len() as u64);
-        self.0.extend_from_slice(bytes);
+        self.0(bytes);
     }
 
     /// Writes one byte, whose lowest bit is the first flag.
@@ -186,23 +196,23 @@ impl Encoder {
     }
 
     fn u8(&mut self, value: u8) {
-        self.0.push(value);
+        self.0(&[value]);
     }
 
     fn u32(&mut self, value: u32) {
-        self.0.extend(value.to_be_bytes());
+        self.0(&value.to_be_bytes());
     }
 
     fn i32(&mut self, value: i32) {
-        self.0.extend(value.to_be_bytes());
+        self.0(&value.to_be_bytes());
     }
 
     fn u64(&mut self, value: u64) {
-        self.0.extend(value.to_be_bytes());
+        self.0(&value.to_be_bytes());
     }
 
     fn i64(&mut self, value: i64) {
-        self.0.extend(value.to_be_bytes());
+        self.0(&value.to_be_bytes());
     }
 }
 
@@ -212,7 +222,8 @@ struct Decoder<'a>(&'a [u8]);
 type Decoded<T> = Result<T, FormatError>;
 
 impl<'a> Decoder<'a> {
-    fn state(&mut self) -> Decoded<State> {
+    fn state(&mut self, version: u32) -> Decoded<State> {
+        let mut paths = Paths::default();
         Ok(State {
             stopped_ms: self.time()?,
             server: self.i64()?,
@@ -231,7 +242,8 @@ impl<'a> Decoder<'a> {
             })?,
             heard: self.list(|input| Ok((input.session()?, input.i32()?)))?,
             bars: self.list(|input| Ok((input.session()?, input.time()?)))?,
-            connections: self.list(Self::connection)?,
+            connections: self.connections(version, &mut paths)?,
+            paths,
             extra: self.bytes()?.to_vec(),
         })
     }
@@ -251,7 +263,26 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    fn connection(&mut self) -> Decoded<Connection> {
+    fn connections(&mut self, version: u32, paths: &mut Paths) -> Decoded<Vec<Connection>> {
+        if version == 1 {
+            // Each watch has its own copy of the path.
+            let mut known = HashMap::default();
+            let mut intern = |path| *known.entry(path).or_insert_with(|| paths.push(path));
+            return self.list(|input| input.connection(|input| input.text().map(&mut intern)));
+        }
+        for _ in 0..self.u64()? {
+            paths.push(self.text()?);
+        }
+        let index = |input: &mut Self| {
+            Some(input.u32()?).filter(|at| *at < paths.count()).ok_or(FormatError::Invalid("path"))
+        };
+        self.list(|input| input.connection(index))
+    }
+
+    fn connection(
+        &mut self,
+        mut path: impl FnMut(&mut Self) -> Decoded<u32>,
+    ) -> Decoded<Connection> {
         let (peer, session, timeout_ms) = (self.address()?, self.session()?, self.i32()?);
         let (deadline_ms, since, established_ms) =
             (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
@@ -273,8 +304,8 @@ impl<'a> Decoder<'a> {
             offered: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
-                let (path, kinds) = (input.text()?, Kinds::from_bits(input.u8()?));
-                Ok((path.into(), kinds.ok_or(FormatError::Invalid("kind of watch"))?))
+                let (path, kinds) = (path(input)?, Kinds::from_bits(input.u8()?));
+                Ok((path, kinds.ok_or(FormatError::Invalid("kind of watch"))?))
             })?,
             statistics: self.list(Self::u64)?,
             parked: self.list(|input| {

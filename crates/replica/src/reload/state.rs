@@ -29,6 +29,8 @@ pub struct State {
     pub heard: Vec<(SessionId, i32)>,
     /// Sessions that an operator is ending, each with the time until which it may not be resumed.
     pub bars: Vec<(SessionId, u64)>,
+    /// The paths that the connections watch.
+    pub paths: Paths,
     /// The connections.
     pub connections: Vec<Connection>,
     /// Whatever the caller adds about the server as a whole.
@@ -40,6 +42,31 @@ impl State {
     /// client depends on that.
     pub fn applied(&self) -> Option<Milestone> {
         (self.serving != Serving::Nobody).then_some(self.last)
+    }
+}
+
+/// A list of paths in one allocation. Watchers of a path share its entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Paths {
+    text: String,
+    ends: Vec<usize>,
+}
+
+impl Paths {
+    /// Appends a path, and returns its index.
+    pub fn push(&mut self, path: &str) -> u32 {
+        self.text.push_str(path);
+        self.ends.push(self.text.len());
+        self.count() - 1
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        self.ends.len() as u32
+    }
+
+    pub(crate) fn get(&self, index: u32) -> &str {
+        let start = self.ends[..index as usize].last().map_or(0, |end| *end);
+        &self.text[start..self.ends[index as usize]]
     }
 }
 
@@ -116,8 +143,8 @@ pub struct Connection {
     pub offered: u32,
     /// What the client has proven, in the order that `whoAmI` shows.
     pub identities: Vec<Identity>,
-    /// Its watches by path.
-    pub watches: Vec<(Box<str>, Kinds)>,
+    /// Its watches, by their index in [`State::paths`].
+    pub watches: Vec<(u32, Kinds)>,
     /// Its statistics, in an order that only the front knows.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.

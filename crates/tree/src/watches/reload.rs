@@ -29,15 +29,15 @@ impl Kinds {
 }
 
 impl Watches {
-    /// Returns all watches of a watcher. Unlike the reports, this takes no slices: nobody is served
-    /// during a reload.
-    pub fn all_of(&self, watcher: u32) -> impl Iterator<Item = (&str, Kinds)> {
+    /// Returns all watches of a watcher, each with a small number that identifies its path. Unlike
+    /// the reports, this takes no slices: nobody is served during a reload.
+    pub fn all_of(&self, watcher: u32) -> impl Iterator<Item = (u32, &str, Kinds)> {
         let ids = self.watchers.get(watcher as usize).into_iter().flat_map(|own| own.ids.iter());
         ids.filter_map(move |id| {
             let watched = self.paths.get(id);
             let has = KINDS.map(|(table, mode)| watched.contains(table, mode, watcher));
             let bits = has.into_iter().rfold(0, |bits, has| bits << 1 | u8::from(has));
-            Some((&*watched.path, Kinds::from_bits(bits)?))
+            Some((id, &*watched.path, Kinds::from_bits(bits)?))
         })
     }
 

@@ -5,7 +5,7 @@ use super::*;
 use crate::clients::tasks::{ReloadStep, Unfinished};
 use oxkeeper_net::ReadBuffer;
 use oxkeeper_tree::Tree;
-use std::os::fd::{AsFd as _, AsRawFd as _, RawFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 
 /// What a reactor knows of a connection besides its buffers.
 pub struct Socket {
@@ -102,6 +102,10 @@ impl Reactor {
             may_be_carried: phase.reads_requests() && !stream.is_protected(),
             is_ending: phase.is_ending(),
         })
+    }
+
+    pub fn descriptor(&self, slot: u32) -> Option<BorrowedFd<'_>> {
+        Some(self.connections.get(slot as usize)?.as_ref()?.stream.as_fd())
     }
 
     /// Returns the size of all output that waits, with a shared part once for each connection.

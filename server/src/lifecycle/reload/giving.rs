@@ -1,9 +1,10 @@
 //! The old program's steps: it has the new one checked, decides whether the clients bear the pause,
 //! leaves the leadership to another member, brings the clients to rest, and calls `execve`.
 
-use super::origin::{Program, cannot_run};
-use super::parcel::{self, Left, Parcel};
-use super::{Load, Orders, Refusal, Reloader, Speed, admission, check, ensemble};
+mod transfer;
+
+use super::origin::Program;
+use super::{Load, Orders, Refusal, Reloader, Speed, check, ensemble};
 use crate::clients::reactor::{Reactor, SharedReactor};
 use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
 use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
@@ -17,27 +18,25 @@ use crate::sasl::LoginBook;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
-use oxkeeper_config::{ServerConfig, args};
-use oxkeeper_kernel::exec::memory_file;
+use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
-use oxkeeper_replica::reload::{self, Busy, State, Tolerance};
+use oxkeeper_replica::reload::{Busy, Tolerance};
 use oxkeeper_replica::request::ConnId;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::fs::{self, File};
-use std::io::{self, Seek as _, Write as _};
+use std::fs;
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, Weak, mpsc};
+use std::sync::{Arc, Weak, mpsc};
 use std::thread;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
 /// How often a busy server tries. Members that are reloaded at the same time get in each other's
@@ -57,10 +56,6 @@ const COURTESY: Duration = Duration::from_millis(100);
 /// Bounds on the wait for requests in flight, milliseconds. Between them it is what the sessions
 /// bear beyond the estimated pause.
 const QUIESCING_MS: (u64, u64) = (200, 3000);
-/// Limit for the notes on sessions to be written.
-const NOTES_LIMIT: Duration = Duration::from_millis(50);
-/// Bound on the output that is carried. What connections share is copied for each of them.
-const MOST_UNSENT_BYTES: usize = 256 << 20;
 
 /// The running server, as far as a reload needs it.
 pub struct Running {
@@ -420,183 +415,4 @@ impl Exec<'_> {
         let has_changed = has_rejoined || leader().is_none();
         Err(if has_changed { Refusal::Busy(Busy::Election.to_string()) } else { refusal })
     }
-
-    /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
-    /// each wait meanwhile.
-    fn attempt(
-        &self,
-        paused_ms: u64,
-        limit: Duration,
-        before: &mut Before,
-        orders: &mut Orders,
-    ) -> Result<Busy, Refusal> {
-        let dispatcher = &*self.server.dispatcher;
-        let services = &dispatcher.services;
-        let _signals = self.reloader.receiver.hold();
-        let writer = PausedWriter::wait_for(dispatcher, limit).ok_or_else(stuck_log)?;
-        let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
-        let mut fronts: Vec<_> =
-            dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
-        let core = dispatcher.core();
-        // Whoever has added commits applies them without the core.
-        let is_applied = || !dispatcher.has_unapplied();
-        if !wait_until(orders, (limit, INTERVAL), is_applied)? {
-            return Ok(Busy::Work);
-        }
-        let (tree, now) = (dispatcher.tree(), clock::now());
-        let mut is_done = true;
-        for (reactor, front) in reactors.iter_mut().zip(&mut fronts) {
-            is_done &= reactor.catch_up(now, front, &tree);
-        }
-        if !is_done {
-            return Ok(Busy::Work);
-        }
-        let unsent_bytes: usize = reactors.iter().map(|reactor| reactor.unsent_bytes()).sum();
-        if unsent_bytes > MOST_UNSENT_BYTES {
-            return Err(Refusal::Restart(format!(
-                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
-                 {MOST_UNSENT_BYTES} can be handed over"
-            )));
-        }
-        let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
-        let (mut kept, mut carried) = (BTreeSet::new(), BTreeSet::new());
-        let exported = reload::export(now, &tree, &core, &fronts, |id, connection| {
-            let reactor = &reactors[usize::from(id.front)];
-            let socket = reactor.socket(id.slot).filter(|socket| socket.may_be_carried);
-            let Some(socket) = socket else { return false };
-            reactor.copy_buffers(id.slot, &mut connection.unread, &mut connection.unsent);
-            connection.extra = parcel::encode_socket(socket.number, socket.begun_ms);
-            carried.insert(id);
-            kept.insert(socket.number)
-        });
-        let mut state = match exported {
-            Ok(state) => state,
-            Err(busy) => return Ok(busy),
-        };
-        self.check_files()?;
-        if !writer.close_log(limit) {
-            return Ok(Busy::Work);
-        }
-        wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
-        let later_callers = self.reloader.callers.lock();
-        let mut parcel = self.pack(paused_ms, &state, &reactors[0], &later_callers);
-        fronts.iter().for_each(|front| before.note_clients(front));
-        parcel.left = leave_out(&reactors, &fronts, &kept);
-        parcel.closed = before.clients.difference(&carried).count();
-        parcel.was_serving |= before.was_serving;
-        parcel.members = Some(reload::shown_config(&tree));
-        state.extra = parcel.encode();
-        let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
-        // No further signal is received, so this is the last word.
-        nap(orders, Duration::ZERO)?;
-        Err(self.replace(&state, &kept))
-    }
-
-    /// Refuses what has changed since it was checked.
-    fn check_files(&self) -> Result<(), Refusal> {
-        let services = &self.server.dispatcher.services;
-        let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
-        if let Some(damage) = damage.first() {
-            return Err(Refusal::Files(format!("{damage} since the check: reload again")));
-        }
-        let config = &services.config;
-        let changed = match config.config_file.as_deref() {
-            Some(path) if read_configuration(config)? != self.content => path,
-            _ if self.program.has_changed() => self.program.path,
-            _ => return Ok(()),
-        };
-        let changed = changed.display();
-        Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
-    }
-
-    fn pack(
-        &self,
-        paused_ms: u64,
-        state: &State,
-        first: &Reactor,
-        later_callers: &[UnixStream],
-    ) -> Parcel {
-        let (server, services) = (self.server, &self.server.dispatcher.services);
-        let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
-        let ports = server.ports(first).into_iter();
-        Parcel {
-            content: self.content.clone(),
-            started_ms: self.reloader.started_ms,
-            paused_ms,
-            was_serving: services.status.get().is_serving(),
-            ports: ports.map(|(option, number, _)| (option.to_owned(), number)).collect(),
-            locks: server.locks.held().iter().map(|file| file.as_raw_fd()).collect(),
-            listener: self.reloader.callers.listener(),
-            callers: [numbers(self.callers), numbers(later_callers)],
-            left: Vec::new(),
-            closed: 0,
-            members: None,
-            repaired: services.health.file_damage().map(|it| (it.what, it.since_ms)),
-            terms: admission::terms(
-                &services.config,
-                &services.schemes,
-                &server.book,
-                &state.connections,
-            ),
-            endings: server.on_call.describe_endings(),
-            remarks: self.unread_settings(&services.config),
-        }
-    }
-
-    /// Returns a remark on each changed file that only a start script reads.
-    fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
-        let zoo_cfg =
-            config.config_file.as_deref().filter(|_| self.reloader.origin.is_from_script());
-        let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
-        let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
-        let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
-        let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
-        let paths = names.map(|name| zoo_cfg.with_file_name(name));
-        let remark = |path: PathBuf| {
-            format!("{} has changed since the start, and only a restart reads it", path.display())
-        };
-        paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
-    }
-
-    fn replace(&self, state: &State, kept: &[RawFd]) -> Refusal {
-        let path = self.program.path.display();
-        let write = |mut file: File| {
-            file.write_all(&state.encode()).and_then(|()| file.rewind()).map(|()| file)
-        };
-        let file = match memory_file().and_then(write) {
-            Ok(file) => file,
-            Err(error) => return Refusal::Restart(format!("no memory for the state: {error}")),
-        };
-        info!("Reload: handing {} connections over to {path}", state.connections.len());
-        let audit = &self.server.dispatcher.services.audit;
-        audit.iter().for_each(|audit| audit.stopping());
-        // A thread dump that is being printed holds this lock.
-        let _output = io::stdout().lock();
-        let error = self.program.replace(file.as_raw_fd(), kept);
-        audit.iter().for_each(|audit| audit.started(true));
-        cannot_run(self.program.path, &error)
-    }
-}
-
-/// Lists the connections that are not among `kept`.
-fn leave_out(
-    reactors: &[MutexGuard<'_, Reactor>],
-    fronts: &[&Front],
-    kept: &BTreeSet<RawFd>,
-) -> Vec<Left> {
-    let mut left = Vec::new();
-    for (reactor, front) in reactors.iter().zip(fronts) {
-        for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
-            let session = front.session(slot);
-            if session != SessionId::NONE && !socket.is_ending {
-                let reason = match front.is_logging_in(slot) {
-                    true => "its SASL login has not ended in time",
-                    false => "it cannot be handed over",
-                };
-                super::taking::log_closing(session, socket.peer, reason);
-            }
-            left.push(Left { number: socket.number, session, peer: socket.peer });
-        }
-    }
-    left
 }

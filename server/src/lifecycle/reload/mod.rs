@@ -14,6 +14,7 @@
 //! | `pause` | how long the clients would wait |
 //! | `giving` | the old program's steps |
 //! | `parcel` | what the server adds to the state of the state machines |
+//! | `deadlines` | closes connections in time while no reactor runs |
 //! | `taking` | the new program's steps |
 //! | `ports` | which listening sockets stay |
 //! | `admission` | which connections the new configuration denies |
@@ -21,6 +22,7 @@
 mod admission;
 mod callers;
 mod check;
+mod deadlines;
 mod ensemble;
 mod giving;
 mod orders;

@@ -2,6 +2,7 @@
 //! the deadlines while the files are loaded, and gives the connections to its reactors.
 
 use super::admission::Judge;
+use super::deadlines::{GuardedSockets, Table, end_output};
 use super::parcel::{self, Left, Parcel};
 use super::{Orders, Outcome, Running, callers, ports};
 use crate::clients::connection::Accepted;
@@ -37,8 +38,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{OwnedFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
@@ -53,12 +53,10 @@ const MOST_DISCARDED_BYTES: u64 = 4 << 20;
 /// What the previous program has left, until the tree is loaded.
 pub struct Heritage {
     state: State,
-    /// The socket of each connection of the state, and when it began.
-    sockets: Arc<Vec<(TcpStream, u64)>>,
+    /// The socket of each connection of the state.
+    sockets: GuardedSockets,
     /// Counts each of them in the limits; `None` if it is closed.
     admissions: Vec<Option<Admission>>,
-    /// Ends when the sender is dropped.
-    deadlines: (mpsc::Sender<()>, JoinHandle<()>),
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
     later_callers: Option<(UnixListener, Vec<UnixStream>)>,
@@ -90,12 +88,6 @@ pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
     info!("Reload: closing the connection of session {session} from {peer}: {reason}");
 }
 
-/// Tells a client that its connection ends, without destroying replies that are on their way.
-fn end_output(socket: &TcpStream) {
-    // It fails only if the connection has ended.
-    let _ = socket.shutdown(Shutdown::Write);
-}
-
 impl Heritage {
     /// Reads the state from a descriptor, and takes all descriptors that it names.
     pub(super) fn take(state: RawFd) -> Result<Self, Failure> {
@@ -104,20 +96,15 @@ impl Heritage {
 
     fn read(state: RawFd) -> io::Result<Self> {
         let (mut file, mut bytes) = (inherit_as::<File>(state)?, Vec::new());
+        let sockets = Table::read(&file)?.map(GuardedSockets::inherit).transpose()?;
         file.read_to_end(&mut bytes)?;
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
+        let sockets = sockets.map_or_else(|| GuardedSockets::inherit(Table::of(&state)?), Ok)?;
         let damaged = || io::Error::other("its descriptors are damaged");
         let parcel = Parcel::decode(&state.extra).ok_or_else(damaged)?;
-        let socket = |connection: &reload::Connection| {
-            let (number, begun_ms) =
-                parcel::decode_socket(&connection.extra).ok_or_else(damaged)?;
-            Ok((inherit_as(number)?, begun_ms))
-        };
-        let sockets =
-            Arc::new(state.connections.iter().map(socket).collect::<io::Result<Vec<_>>>()?);
         let leave = |Left { number, session, peer }: &Left| {
-            Ok((inherit_as(*number).inspect(end_output)?, *session, *peer))
+            Ok((inherit_as(*number).inspect(|it: &TcpStream| end_output(it))?, *session, *peer))
         };
         let closed = parcel.left.iter().map(leave).collect::<io::Result<_>>()?;
         let port = |(option, number): &(String, _)| Ok((option.clone(), inherit_as(*number)?));
@@ -125,13 +112,11 @@ impl Heritage {
         let locks = inherit_all(&parcel.locks)?.into_iter().map(Arc::new).collect();
         let listener = parcel.listener.map(inherit_as).transpose()?;
         let (callers, later) = (inherit_all(&parcel.callers[0])?, inherit_all(&parcel.callers[1])?);
-        let deadlines = keep_deadlines(&state, &sockets)?;
         let (http, watchdog) = (Pause::begin(), service_manager::loading());
         Ok(Self {
             state,
             sockets,
             admissions: Vec::new(),
-            deadlines,
             ports,
             locks,
             later_callers: listener.map(|listener| (listener, later)),
@@ -201,11 +186,11 @@ impl Heritage {
             })
         };
         // The oldest come first, as they did at the limits.
-        let mut order: Vec<usize> = (0..self.sockets.len()).collect();
-        order.sort_by_key(|at| self.sockets[*at].1);
+        let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
+        order.sort_by_key(|at| begun_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
         for at in order {
-            let ((socket, _), connection) = (&self.sockets[at], &self.state.connections[at]);
+            let (socket, connection) = (self.sockets.get(at), &self.state.connections[at]);
             let refuse = |reason: &&str| {
                 log_closing(connection.session, connection.peer, reason);
                 end_output(socket);
@@ -214,31 +199,19 @@ impl Heritage {
         }
     }
 
-    /// Installs the sessions and connections in the core and the fronts. Returns the connections
-    /// of each reactor.
+    /// Installs the sessions and connections in the core and the fronts.
     pub fn adopt(
         self,
         services: &Services,
         (tree, tail): (&mut Tree, Option<Tail>),
         core: &mut Core,
         reactors: &[ReactorHandle],
-    ) -> (Vec<Vec<Adopted>>, Taken) {
-        let Self { mut state, sockets, admissions, deadlines: (end, thread), mut taken, .. } = self;
-        drop(end);
-        let _ = thread.join();
-        // Later than that thread's last look at the clock, so nothing is adopted that it closed.
+    ) -> Installed {
+        let Self { mut state, sockets, admissions, mut taken, .. } = self;
         let now = clock::now();
-        let sockets = Arc::into_inner(sockets).expect("the thread has ended");
-        let mut admitted = Vec::new();
-        let all = std::mem::take(&mut state.connections).into_iter().zip(sockets).zip(admissions);
-        for ((connection, (socket, begun_ms)), admission) in all {
-            let Some(admission) = admission else {
-                taken.close(socket, &connection);
-                continue;
-            };
-            state.connections.push(connection);
-            admitted.push((socket, begun_ms, admission));
-        }
+        let mut is_denied = admissions.iter().map(Option::is_none);
+        let denied = state.connections.extract_if(.., |_| is_denied.next() == Some(true));
+        let mut denied = denied.collect::<Vec<_>>().into_iter();
         let mut fronts: Vec<_> = reactors.iter().map(|it| unpoisoned(it.front.lock())).collect();
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
         let is_member = services.config.ensemble.is_some();
@@ -249,19 +222,60 @@ impl Heritage {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
             reload::announce_config(tree, &shared, &services.schemes);
         }
-        let mut adopted: Vec<Vec<Adopted>> = reactors.iter().map(|_| Vec::new()).collect();
-        let all = state.connections.into_iter().zip(admitted).zip(ids);
-        for ((connection, (socket, begun_ms, admission)), id) in all {
+        state.connections.iter_mut().for_each(|it| it.watches = Vec::new());
+        let mut admitted = state.connections.into_iter().zip(ids);
+        let place = |admission: Option<Admission>| match admission {
+            Some(_) => admitted.next().map(|(connection, id)| (connection, admission, id)),
+            None => denied.next().map(|connection| (connection, None, None)),
+        };
+        Installed {
+            connections: admissions.into_iter().filter_map(place).collect(),
+            sockets,
+            taken,
+        }
+    }
+}
+
+/// Returns when a connection was accepted, by the monotonic clock.
+fn begun_ms(connection: &reload::Connection) -> u64 {
+    parcel::decode_socket(&connection.extra).map_or(0, |(_, begun_ms)| begun_ms)
+}
+
+/// Connections that the fronts have, and whose sockets wait for the reactors.
+pub struct Installed {
+    /// In the order of the sockets, with an id if a front has taken it.
+    connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
+    sockets: GuardedSockets,
+    taken: Taken,
+}
+
+impl Installed {
+    /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
+    pub fn release(self, services: &Services, reactors: usize) -> (Vec<Vec<Adopted>>, Taken) {
+        const TOO_LATE: &str = "the pause was too long for its session timeout";
+        let Self { connections, sockets, mut taken } = self;
+        let sockets = sockets.release();
+        // Later than the thread's last look at the clock, so whatever it has closed is late.
+        let now = clock::now();
+        let mut adopted: Vec<Vec<Adopted>> = (0..reactors).map(|_| Vec::new()).collect();
+        for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
-            let Some(id) = id else {
-                let reason = match now.mono_ms >= deadline_ms {
-                    true => "the pause was too long for its session timeout",
-                    false => "this server cannot go on with its session",
-                };
-                log_closing(session, peer, reason);
+            let is_late = now.mono_ms >= deadline_ms;
+            if admission.is_some() && (is_late || id.is_none()) {
+                let other = "this server cannot go on with its session";
+                log_closing(session, peer, if is_late { TOO_LATE } else { other });
+            }
+            let Some((admission, id)) = admission.zip(id) else {
                 taken.close(socket, &connection);
                 continue;
             };
+            if is_late {
+                // Its front has it already, so its reactor has to see it end.
+                let _ = socket.shutdown(Shutdown::Both);
+                taken.parcel.closed += 1;
+            } else {
+                taken.kept.push((id, session));
+            }
             // The reserve is sized by the lowest number that a connection has had.
             DescriptorSupply::at(&socket);
             let stream = Stream::from(mio::net::TcpStream::from_std(socket));
@@ -277,11 +291,10 @@ impl Heritage {
                     is_by_secure_port,
                     identities,
                 },
-                begun_ms,
+                begun_ms: begun_ms(&connection),
                 unread: connection.unread,
                 unsent: connection.unsent,
             });
-            taken.kept.push((id, session));
         }
         for (_, session, peer) in taken.closed.iter().filter(|closed| closed.1 != SessionId::NONE) {
             let fact = Fact::Disconnected(*peer);
@@ -289,28 +302,6 @@ impl Heritage {
         }
         (adopted, taken)
     }
-}
-
-/// Starts the thread that closes each connection at its deadline, however long the files take
-/// (`told-before-expiry`).
-fn keep_deadlines(
-    state: &State,
-    sockets: &Arc<Vec<(TcpStream, u64)>>,
-) -> io::Result<(mpsc::Sender<()>, JoinHandle<()>)> {
-    let mut deadlines: Vec<_> =
-        state.connections.iter().map(|it| it.deadline_ms).zip(0_usize..).collect();
-    deadlines.sort_unstable();
-    let ((end, ended), sockets) = (mpsc::channel(), sockets.clone());
-    let run = move || {
-        for (deadline_ms, at) in deadlines {
-            let left = Duration::from_millis(deadline_ms.saturating_sub(clock::now_ms()));
-            if ended.recv_timeout(left) != Err(RecvTimeoutError::Timeout) {
-                return;
-            }
-            end_output(&sockets[at].0);
-        }
-    };
-    Ok((end, thread::Builder::new().name("Deadlines".to_owned()).spawn(run)?))
 }
 
 impl Taken {

@@ -1,0 +1,121 @@
+//! Closes each connection at its deadline while no reactor runs (`told-before-expiry`).
+//!
+//! Both programs have a thread for that. A table of sockets and deadlines precedes the state in
+//! its file, so that the new program can start its thread before it reads the rest.
+
+use super::parcel;
+use crate::system::clock;
+use oxkeeper_kernel::exec::inherit;
+use oxkeeper_replica::reload::State;
+use rustix::net::{Shutdown, shutdown};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, Write};
+use std::net::TcpStream;
+use std::os::fd::{AsFd, RawFd};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+const MAGIC: [u8; 8] = *b"OXSOCKET";
+const ROW_BYTES: usize = 12;
+const THREAD: &str = "Deadlines";
+
+/// The descriptor and the deadline of each connection of a state.
+pub struct Table(Vec<(RawFd, u64)>);
+
+impl Table {
+    pub fn of(state: &State) -> io::Result<Self> {
+        let rows = state.connections.iter();
+        let rows = rows.map(|it| Some((parcel::decode_socket(&it.extra)?.0, it.deadline_ms)));
+        rows.collect::<Option<_>>().map(Self).ok_or(io::ErrorKind::InvalidData.into())
+    }
+
+    pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        out.write_all(&MAGIC)?;
+        out.write_all(&((self.0.len() * ROW_BYTES) as u64).to_be_bytes())?;
+        self.0.iter().try_for_each(|row| out.write_all(&parcel::encode_socket(row.0, row.1)))
+    }
+
+    /// Reads up to the state. Oxkeeper 0.2.0 writes no table.
+    pub fn read(mut file: &File) -> io::Result<Option<Self>> {
+        let (mut head, mut rows) = ([[0; 8]; 2], Vec::new());
+        file.read_exact(head.as_flattened_mut())?;
+        let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
+        file.take(u64::from_be_bytes(length)).read_to_end(&mut rows)?;
+        Ok(Some(Self(rows.chunks(ROW_BYTES).filter_map(parcel::decode_socket).collect())))
+    }
+}
+
+/// Tells a client that its connection ends, without destroying replies that are on their way.
+pub fn end_output(socket: impl AsFd) {
+    // It fails only if the connection has ended.
+    let _ = shutdown(socket, Shutdown::Write);
+}
+
+/// Runs until the sender of `stop` is dropped.
+fn enforce(sockets: &[(impl AsFd, u64)], stop: &Receiver<()>) {
+    let mut sockets: Vec<_> = sockets.iter().collect();
+    sockets.sort_unstable_by_key(|(_, deadline_ms)| *deadline_ms);
+    for (socket, deadline_ms) in sockets {
+        let left = Duration::from_millis(deadline_ms.saturating_sub(clock::now_ms()));
+        if stop.recv_timeout(left) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+        end_output(socket);
+    }
+}
+
+/// Enforces deadlines in the old program, while `work` runs.
+pub fn during<T>(sockets: &[(impl AsFd + Sync, u64)], work: impl FnOnce() -> T) -> io::Result<T> {
+    thread::scope(|scope| {
+        let (_running, stop) = channel();
+        let thread = thread::Builder::new().name(THREAD.to_owned());
+        thread.spawn_scoped(scope, move || enforce(sockets, &stop))?;
+        Ok(work())
+    })
+}
+
+/// The inherited sockets in the new program, whose deadlines are being enforced.
+pub struct GuardedSockets {
+    sockets: Arc<Vec<(TcpStream, u64)>>,
+    running: Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl GuardedSockets {
+    pub fn inherit(Table(rows): Table) -> io::Result<Self> {
+        let take = |(number, deadline_ms)| Ok((inherit(number)?.into(), deadline_ms));
+        let sockets = Arc::new(rows.into_iter().map(take).collect::<io::Result<Vec<_>>>()?);
+        let ((running, stop), shared) = (channel(), sockets.clone());
+        let thread = thread::Builder::new().name(THREAD.to_owned());
+        Ok(Self { sockets, running, thread: thread.spawn(move || enforce(&shared, &stop))? })
+    }
+
+    pub fn get(&self, index: usize) -> &TcpStream {
+        &self.sockets[index].0
+    }
+
+    /// Ends the thread. Only a socket whose deadline has passed by then may have been closed.
+    pub fn release(self) -> impl Iterator<Item = TcpStream> {
+        drop(self.running);
+        let _ = self.thread.join();
+        let sockets = Arc::into_inner(self.sockets).expect("the thread has ended");
+        sockets.into_iter().map(|(socket, _)| socket)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::net::UnixStream;
+
+    #[test]
+    fn only_the_socket_that_is_due_is_closed_while_the_work_is_stuck() {
+        let [(later, _peer), (due, mut client)] = [0, 1].map(|_| UnixStream::pair().unwrap());
+        client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let sockets = [(&later, u64::MAX), (&due, clock::now_ms() + 1)];
+        assert_eq!(during(&sockets, || client.read(&mut [0]).unwrap()).unwrap(), 0);
+        (&later).write_all(b"open").unwrap();
+    }
+}

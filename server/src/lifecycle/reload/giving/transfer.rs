@@ -1,0 +1,262 @@
+//! The last step of the old program: with all locks held, it exports the state and calls `execve`.
+
+use super::{
+    Before, COURTESY, Exec, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
+};
+use crate::clients::reactor::Reactor;
+use crate::disk::transaction_writer::PausedWriter;
+use crate::lifecycle::reload::deadlines::{self, Table};
+use crate::lifecycle::reload::origin::cannot_run;
+use crate::lifecycle::reload::parcel::{self, Left, Parcel};
+use crate::lifecycle::reload::{Orders, Refusal, admission, taking};
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::info;
+use oxkeeper_config::{ServerConfig, args};
+use oxkeeper_kernel::exec::memory_file;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::Front;
+use oxkeeper_replica::reload::{self, Busy, State};
+use oxkeeper_replica::request::ConnId;
+use oxkeeper_tree::Tree;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufWriter, Seek as _, Write as _};
+use std::os::fd::{AsRawFd as _, BorrowedFd, RawFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::MutexGuard;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Limit for the notes on sessions to be written.
+const NOTES_LIMIT: Duration = Duration::from_millis(50);
+/// Bound on the output that is carried. What connections share is copied for each of them.
+const MOST_UNSENT_BYTES: usize = 256 << 20;
+
+/// The server while all its locks are held.
+struct Locked<'a> {
+    reactors: &'a [MutexGuard<'a, Reactor>],
+    fronts: &'a [&'a Front],
+    tree: &'a Tree,
+    /// The connections that are carried, in the order of the state.
+    ids: Vec<ConnId>,
+}
+
+impl Locked<'_> {
+    fn sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        let socket = |id: &ConnId| self.reactors[usize::from(id.front)].descriptor(id.slot);
+        self.ids.iter().map(move |id| socket(id).expect("a carried connection has a socket"))
+    }
+}
+
+impl Exec<'_> {
+    /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
+    /// each wait meanwhile.
+    pub(super) fn attempt(
+        &self,
+        paused_ms: u64,
+        limit: Duration,
+        before: &mut Before,
+        orders: &mut Orders,
+    ) -> Result<Busy, Refusal> {
+        let dispatcher = &*self.server.dispatcher;
+        let services = &dispatcher.services;
+        let _signals = self.reloader.receiver.hold();
+        let writer = PausedWriter::wait_for(dispatcher, limit).ok_or_else(stuck_log)?;
+        let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
+        let mut fronts: Vec<_> =
+            dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
+        let core = dispatcher.core();
+        // Whoever has added commits applies them without the core. The wait is short, since nobody
+        // enforces deadlines yet.
+        let is_applied = || !dispatcher.has_unapplied();
+        if !wait_until(orders, (COURTESY, INTERVAL), is_applied)? {
+            return Ok(Busy::Work);
+        }
+        let (tree, now) = (dispatcher.tree(), clock::now());
+        let mut is_done = true;
+        for (reactor, front) in reactors.iter_mut().zip(&mut fronts) {
+            is_done &= reactor.catch_up(now, front, &tree);
+        }
+        if !is_done {
+            return Ok(Busy::Work);
+        }
+        let unsent_bytes: usize = reactors.iter().map(|reactor| reactor.unsent_bytes()).sum();
+        if unsent_bytes > MOST_UNSENT_BYTES {
+            return Err(Refusal::Restart(format!(
+                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
+                 {MOST_UNSENT_BYTES} can be handed over"
+            )));
+        }
+        let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
+        let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
+            let socket = reactors[usize::from(id.front)].socket(id.slot);
+            let Some(socket) = socket.filter(|socket| socket.may_be_carried) else { return false };
+            connection.extra = parcel::encode_socket(socket.number, socket.begun_ms);
+            true
+        });
+        let (state, ids) = match exported {
+            Ok(exported) => exported,
+            Err(busy) => return Ok(busy),
+        };
+        let locked = Locked { reactors: &reactors, fronts: &fronts, tree: &tree, ids };
+        let sockets: Vec<_> =
+            locked.sockets().zip(state.connections.iter().map(|it| it.deadline_ms)).collect();
+        let finish = || {
+            self.check_files()?;
+            if !writer.close_log(limit) {
+                return Ok(Busy::Work);
+            }
+            wait_until(orders, (NOTES_LIMIT, INTERVAL), || services.session_notes.is_written())?;
+            Err(self.transfer(&locked, state, paused_ms, before, orders))
+        };
+        deadlines::during(&sockets, finish)
+            .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
+    }
+
+    /// Completes the state, and replaces the program.
+    fn transfer(
+        &self,
+        locked: &Locked<'_>,
+        mut state: State,
+        paused_ms: u64,
+        before: &mut Before,
+        orders: &mut Orders,
+    ) -> Refusal {
+        let Locked { reactors, fronts, tree, ids } = locked;
+        reload::export_watches(fronts, ids, &mut state);
+        for (id, it) in ids.iter().zip(&mut state.connections) {
+            reactors[usize::from(id.front)].copy_buffers(id.slot, &mut it.unread, &mut it.unsent);
+        }
+        let kept: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
+        let later_callers = self.reloader.callers.lock();
+        let mut parcel = self.pack(paused_ms, &state, &reactors[0], &later_callers);
+        fronts.iter().for_each(|front| before.note_clients(front));
+        parcel.left = leave_out(reactors, fronts, &kept);
+        parcel.closed = before.clients.difference(&ids.iter().copied().collect()).count();
+        parcel.was_serving |= before.was_serving;
+        parcel.members = Some(reload::shown_config(tree));
+        state.extra = parcel.encode();
+        let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
+        // No further signal is received, so this is the last word.
+        if orders.end().is_some() { Refusal::Stopped } else { self.replace(&state, &kept) }
+    }
+
+    /// Refuses what has changed since it was checked.
+    fn check_files(&self) -> Result<(), Refusal> {
+        let services = &self.server.dispatcher.services;
+        let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
+        if let Some(damage) = damage.first() {
+            return Err(Refusal::Files(format!("{damage} since the check: reload again")));
+        }
+        let config = &services.config;
+        let changed = match config.config_file.as_deref() {
+            Some(path) if read_configuration(config)? != self.content => path,
+            _ if self.program.has_changed() => self.program.path,
+            _ => return Ok(()),
+        };
+        let changed = changed.display();
+        Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
+    }
+
+    fn pack(
+        &self,
+        paused_ms: u64,
+        state: &State,
+        first: &Reactor,
+        later_callers: &[UnixStream],
+    ) -> Parcel {
+        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
+        let ports = server.ports(first).into_iter();
+        Parcel {
+            content: self.content.clone(),
+            started_ms: self.reloader.started_ms,
+            paused_ms,
+            was_serving: services.status.get().is_serving(),
+            ports: ports.map(|(option, number, _)| (option.to_owned(), number)).collect(),
+            locks: server.locks.held().iter().map(|file| file.as_raw_fd()).collect(),
+            listener: self.reloader.callers.listener(),
+            callers: [numbers(self.callers), numbers(later_callers)],
+            left: Vec::new(),
+            closed: 0,
+            members: None,
+            repaired: services.health.file_damage().map(|it| (it.what, it.since_ms)),
+            terms: admission::terms(
+                &services.config,
+                &services.schemes,
+                &server.book,
+                &state.connections,
+            ),
+            endings: server.on_call.describe_endings(),
+            remarks: self.unread_settings(&services.config),
+        }
+    }
+
+    /// Returns a remark on each changed file that only a start script reads.
+    fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
+        let zoo_cfg =
+            config.config_file.as_deref().filter(|_| self.reloader.origin.is_from_script());
+        let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
+        let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
+        let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
+        let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
+        let paths = names.map(|name| zoo_cfg.with_file_name(name));
+        let remark = |path: PathBuf| {
+            format!("{} has changed since the start, and only a restart reads it", path.display())
+        };
+        paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
+    }
+
+    fn replace(&self, state: &State, kept: &[RawFd]) -> Refusal {
+        let path = self.program.path.display();
+        let file = match write_state(state) {
+            Ok(file) => file,
+            Err(error) => return Refusal::Restart(format!("no memory for the state: {error}")),
+        };
+        info!("Reload: handing {} connections over to {path}", state.connections.len());
+        let audit = &self.server.dispatcher.services.audit;
+        audit.iter().for_each(|audit| audit.stopping());
+        // A thread dump that is being printed holds this lock.
+        let _output = io::stdout().lock();
+        let error = self.program.replace(file.as_raw_fd(), kept);
+        audit.iter().for_each(|audit| audit.started(true));
+        cannot_run(self.program.path, &error)
+    }
+}
+
+/// Writes the state into a file in memory, without a further copy.
+fn write_state(state: &State) -> io::Result<File> {
+    let mut out = BufWriter::with_capacity(64 << 10, memory_file()?);
+    let mut outcome = Table::of(state)?.write(&mut out);
+    state.encode_to(|piece| {
+        if outcome.is_ok() {
+            outcome = out.write_all(piece);
+        }
+    });
+    outcome.and_then(|()| out.rewind())?;
+    Ok(out.into_inner()?)
+}
+
+/// Lists the connections that are not among `kept`.
+fn leave_out(
+    reactors: &[MutexGuard<'_, Reactor>],
+    fronts: &[&Front],
+    kept: &BTreeSet<RawFd>,
+) -> Vec<Left> {
+    let mut left = Vec::new();
+    for (reactor, front) in reactors.iter().zip(fronts) {
+        for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
+            let session = front.session(slot);
+            if session != SessionId::NONE && !socket.is_ending {
+                let reason = match front.is_logging_in(slot) {
+                    true => "its SASL login has not ended in time",
+                    false => "it cannot be handed over",
+                };
+                taking::log_closing(session, socket.peer, reason);
+            }
+            left.push(Left { number: socket.number, session, peer: socket.peer });
+        }
+    }
+    left
+}
