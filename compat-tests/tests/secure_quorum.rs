@@ -15,6 +15,7 @@ use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, POLL, Plan, Synchronisation, ours, run_cases,
 };
 use oxkeeper_compat_tests::mask::session_password;
+use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
 use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
 use oxkeeper_compat_tests::wire::{op, request};
 use oxkeeper_compat_tests::writer::{
@@ -290,8 +291,7 @@ enum Fault {
     Principal,
 }
 
-/// Two members serve, and a third one is refused.
-fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
+fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Secrets) {
     let protection = match fault {
         Fault::Password => Protection::Digest,
         Fault::Principal => Protection::Kerberos,
@@ -300,6 +300,11 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
     let plan = Plan::new(&[voters[0], voters[1], ours()], &[]);
     let (mut ensemble, secrets) = Secrets::prepare(&format!("refused {name}"), plan, protection);
     secrets.protect(&mut ensemble, protection);
+    (ensemble, secrets)
+}
+
+/// Gives the third member this fault.
+fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
     match fault {
         Fault::Password => {
             std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
@@ -311,7 +316,7 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
             let text = std::fs::read_to_string(&path).expect("a JAAS file");
             std::fs::write(&path, text.replace(&own, "zkquorum/stranger@")).expect("a JAAS file");
         }
-        Fault::Plain => secrets.set(&mut ensemble, 2, ("sslQuorum", "false")),
+        Fault::Plain => secrets.set(ensemble, 2, ("sslQuorum", "false")),
         Fault::Authority => {
             secrets.make_authority("other");
             secrets.make_key_store(
@@ -322,6 +327,12 @@ fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
         }
         Fault::Host => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
     }
+}
+
+/// Two members serve, and a third one is refused.
+fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
+    let (mut ensemble, secrets) = prepare_for(name, fault, voters);
+    inflict(fault, &mut ensemble, &secrets);
     ensemble.spawn(0);
     ensemble.spawn(1);
     ensemble.wait_until_serving(0);
@@ -355,4 +366,22 @@ fn a_member_without_the_right_secret_is_refused() {
     let cases =
         cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
     run_cases("refusal", cases.collect(), 3, refuse);
+}
+
+#[test]
+#[ignore = "six ensembles, with a KDC and Java"]
+fn a_reload_tries_its_credentials_at_the_leader() {
+    for fault in [Fault::Password, Fault::Authority, Fault::Principal] {
+        for leader in [ours(), Subject::Java39] {
+            let name = format!("reload {fault:?} under {leader}");
+            let (mut ensemble, secrets) = prepare_for(&name, fault, [ours(), leader]);
+            ensemble.start_led_by(1);
+            reload(&ensemble.members[2].server);
+            inflict(fault, &mut ensemble, &secrets);
+            let outcome = try_reload(ensemble.members[2].server.process_id());
+            let is_refused = outcome.errors.contains("cannot join the leader");
+            assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");
+            assert_eq!(ensemble.mode(2), Some(Mode::Follower));
+        }
+    }
 }
