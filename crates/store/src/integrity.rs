@@ -110,6 +110,12 @@ impl Store {
         })
     }
 
+    /// Returns whether this damage includes the log that is open for appending.
+    pub fn affects_open_log(&self, damage: &[Damage]) -> bool {
+        let open = self.index.newest().filter(KnownLog::is_open);
+        open.is_some_and(|log| damage.iter().any(|it| it.part == Part::Log(log.first)))
+    }
+
     /// Returns the first zxid of a log that a start would need, and that was removed or changed
     /// after this process wrote or found it.
     ///

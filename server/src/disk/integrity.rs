@@ -59,7 +59,7 @@ impl FileGuard {
             }
             repairs += 1;
             let outcome = match repairs {
-                ..=MAX_REPAIRS => self.repair(),
+                ..=MAX_REPAIRS => self.repair(earlier.is_some()),
                 _ => Err(io::Error::other("the files were damaged again")),
             };
             if let Err(error) = outcome {
@@ -86,9 +86,9 @@ impl FileGuard {
         }
     }
 
-    fn repair(&self) -> io::Result<()> {
+    fn repair(&self, is_retry: bool) -> io::Result<()> {
         let dispatcher = &*self.dispatcher;
-        self.leave_log()?;
+        self.leave_log(is_retry)?;
         // After a crash before the snapshot is complete, a start must know that a log is lost.
         record(dispatcher, None);
         let damage = self.store().check()?;
@@ -111,16 +111,19 @@ impl FileGuard {
     }
 
     /// Makes the writer continue in a new log, or wait if there is no place for one.
-    fn leave_log(&self) -> io::Result<()> {
+    fn leave_log(&self, is_retry: bool) -> io::Result<()> {
         let gate = &self.dispatcher.services.log_gate;
         let mut store = self.store();
         if let Err(error) = store.reclaim_directories() {
             gate.set_held(!store.has_intact_open_log());
             return Err(error);
         }
+        // A new log for each retry could fill the disk while snapshots fail.
+        if !is_retry || store.affects_open_log(&store.check()?) {
+            gate.request_roll();
+        }
         drop(store);
-        // In the other order, a waiting writer could append to the lost log.
-        gate.request_roll();
+        // After the request, or a waiting writer could append to the lost log.
         gate.set_held(false);
         let paused = PausedWriter::wait_for(&self.dispatcher, TIMEOUT);
         paused.map(drop).ok_or_else(|| io::Error::other("the log disk is full or stalled"))
