@@ -93,8 +93,25 @@ impl Reactor {
     }
 
     pub fn socket(&self, slot: u32) -> Option<Socket> {
-        let Connection { stream, peer, times, phase, .. } =
-            self.connections.get(slot as usize)?.as_deref()?;
+        // No `..`, so that the compiler flags a new field. `copy_buffers` transfers the input. The
+        // other ignored fields start afresh, or belong to phases that are not carried.
+        let Connection {
+            stream,
+            peer,
+            times,
+            phase,
+            input: _,
+            admission: _,
+            serial: _,
+            is_readable: _,
+            is_blocked: _,
+            is_closed_by_peer: _,
+            is_listed: _,
+            is_heavy: _,
+            has_final_deadline: _,
+            answer: _,
+            alive: _,
+        } = self.connections.get(slot as usize)?.as_deref()?;
         Some(Socket {
             number: stream.as_fd().as_raw_fd(),
             peer: *peer,
@@ -117,7 +134,9 @@ impl Reactor {
     pub fn copy_buffers(&self, slot: u32, unread: &mut Vec<u8>, unsent: &mut Vec<u8>) {
         if let Some(connection) = &self.connections[slot as usize] {
             unread.extend_from_slice(connection.input.prefix());
-            self.outputs.outlets[slot as usize].output.copy_to(unsent);
+            let outputs::Outlet { output, is_dirty: _, is_queued: _ } =
+                &self.outputs.outlets[slot as usize];
+            output.copy_to(unsent);
         }
     }
 
