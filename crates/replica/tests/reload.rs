@@ -156,8 +156,8 @@ impl Outlets for Wires {
     }
     fn close(&mut self, _slot: u32) {}
     fn resume(&mut self, _slot: u32) {}
-    fn has_room(&mut self, _slot: u32) -> bool {
-        !self.is_full
+    fn pending_bytes(&mut self, _slot: u32) -> usize {
+        if self.is_full { 16 << 20 } else { 0 }
     }
 }
 
