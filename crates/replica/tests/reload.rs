@@ -57,6 +57,7 @@ fn state_of_the_vectors() -> State {
         }],
         unread: b"in".to_vec(),
         unsent: b"out".to_vec(),
+        gaps: Vec::new(),
         extra: b"fd".to_vec(),
     };
     let second = Connection {
@@ -79,6 +80,7 @@ fn state_of_the_vectors() -> State {
         parked: Vec::new(),
         unread: Vec::new(),
         unsent: Vec::new(),
+        gaps: Vec::new(),
         extra: Vec::new(),
     };
     State {
@@ -114,6 +116,21 @@ fn each_version_has_these_bytes() {
     assert_eq!(State::decode(VERSION_1), Ok(state_of_the_vectors()));
     assert_eq!(state_of_the_vectors().encode(), VERSION_2);
     assert!(!format!("{:?}", state_of_the_vectors()).contains("zoë"), "no identity reaches a log");
+}
+
+#[test]
+fn output_that_connections_share_is_transferred_once_and_stays_shared() {
+    let (mut state, part) =
+        (state_of_the_vectors(), oxkeeper_tree::shared::Shared::new([1, 2, 3, 4].repeat(2500)));
+    state.connections[0].gaps = vec![(1, part.clone()), (3, part.clone())];
+    state.connections[1].gaps = vec![(0, part.skip(7).unwrap())];
+    assert!(state.encode().len() < VERSION_2.len() + 10_100);
+    let decoded = State::decode(&state.encode()).unwrap();
+    assert_eq!((&decoded, decoded.unsent_bytes()), (&state, 10_003));
+    for at in [0, 4] {
+        state.connections[0].gaps[1].0 = at;
+        assert_eq!(State::decode(&state.encode()), Err(FormatError::Invalid("output")));
+    }
 }
 
 #[test]

@@ -115,11 +115,29 @@ impl Shared {
             .map_or(0, |account| self.block.bytes.len().min(account.max_block_bytes))
     }
 
+    /// Returns a reference without the first `count` bytes; `None` unless some are left.
+    pub fn skip(&self, count: usize) -> Option<Self> {
+        (count < self.len()).then(|| Self { block: self.block.clone(), start: self.start + count })
+    }
+
+    /// Returns the whole allocation, of which this is a suffix.
+    pub fn allocation(&self) -> &[u8] {
+        &self.block.bytes
+    }
+
     /// Returns the number of references to the bytes.
     pub fn holders(&self) -> usize {
         Arc::strong_count(&self.block)
     }
 }
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for Shared {}
 
 impl Deref for Shared {
     type Target = [u8];

@@ -367,7 +367,7 @@ impl Reactors {
             if let Some(output) =
                 self.all[usize::from(id.front)].outputs.by_slot.get(id.slot as usize)
             {
-                output.copy_to(&mut connection.unsent);
+                (connection.unsent, connection.gaps) = output.export();
             }
             connection.extra = [&[id.front as u8][..], &id.slot.to_be_bytes()].concat();
             true
@@ -388,7 +388,9 @@ impl Reactors {
         let ids = reload::adopt(now, tree, core, &mut fronts, state, tail);
         for (id, connection) in ids.iter().zip(&state.connections) {
             if let Some(id) = id {
-                self.all[usize::from(id.front)].outputs.out(id.slot).clone_from(&connection.unsent);
+                let outputs = &mut self.all[usize::from(id.front)].outputs;
+                outputs.out(id.slot).clone_from(&connection.unsent);
+                outputs.splice(id.slot, &mut connection.gaps.clone());
             }
         }
         ids

@@ -110,9 +110,19 @@ impl Output {
         self.piece_bytes + self.tail.len()
     }
 
-    /// Appends a copy of the unsent bytes.
-    pub fn copy_to(&self, out: &mut Vec<u8>) {
-        self.slices().for_each(|slice| out.extend_from_slice(slice));
+    /// Returns a copy of its own unsent bytes, and the shared parts as [`Self::splice`] takes them.
+    pub fn export(&self) -> (Vec<u8>, Vec<Gap>) {
+        let (mut own, mut gaps) = (Vec::new(), Vec::new());
+        for (piece, unsent) in self.pieces.iter().zip(self.slices()) {
+            match piece {
+                Piece::Own(_) => own.extend_from_slice(unsent),
+                Piece::Shared(part) => {
+                    gaps.extend(part.skip(part.len() - unsent.len()).map(|rest| (own.len(), rest)))
+                }
+            }
+        }
+        own.extend_from_slice(&self.tail);
+        (own, gaps)
     }
 
     fn slices(&self) -> impl Iterator<Item = &[u8]> {
@@ -312,6 +322,9 @@ mod tests {
                 output.send(&mut socket, at_once, 2000, &mut ledger).expect("no failure");
                 output.settle(round, &mut ledger);
                 assert_eq!(output.pending_bytes(), expected.len() - socket.taken.len());
+                let (mut exported, mut gaps) = output.export();
+                crate::frame::fill_gaps(&mut exported, &mut gaps);
+                assert!(exported == expected[socket.taken.len()..]);
             }
             socket.room = usize::MAX;
             let sent = output.send(&mut socket, at_once, usize::MAX, &mut ledger);

@@ -148,6 +148,7 @@ impl Front {
             parked: parked.collect(),
             unread,
             unsent: Vec::new(),
+            gaps: Vec::new(),
             extra: Vec::new(),
         }
     }

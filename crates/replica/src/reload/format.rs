@@ -8,6 +8,7 @@ use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
+use oxkeeper_tree::shared::Shared;
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_zab::Tenure;
 use std::fmt;
@@ -80,7 +81,10 @@ impl State {
         if !understands(version) {
             return Err(FormatError::Version(version));
         }
-        let state = input.state(version)?;
+        let mut state = input.state(version)?;
+        if version > 1 {
+            input.gaps(&mut state.connections)?;
+        }
         if input.0.is_empty() { Ok(state) } else { Err(FormatError::Invalid("end")) }
     }
 }
@@ -126,6 +130,25 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         (0..state.paths.count()).for_each(|index| self.bytes(state.paths.get(index).as_bytes()));
         self.list(&state.connections, Self::connection);
         self.bytes(&state.extra);
+        self.gaps(&state.connections);
+    }
+
+    /// Shared parts are numbered in order, and only their first mention has the bytes.
+    fn gaps(&mut self, connections: &[Connection]) {
+        let mut numbers = HashMap::default();
+        for Connection { gaps, .. } in connections {
+            self.u64(gaps.len() as u64);
+            for (at, part) in gaps {
+                let (whole, next) = (part.allocation(), numbers.len() as u32);
+                let number = *numbers.entry(whole.as_ptr()).or_insert(next);
+                self.u64(*at as u64);
+                self.u64((whole.len() - part.len()) as u64);
+                self.u32(number);
+                if number == next {
+                    self.bytes(whole);
+                }
+            }
+        }
     }
 
     fn connection(&mut self, connection: &Connection) {
@@ -318,8 +341,30 @@ impl<'a> Decoder<'a> {
             })?,
             unread: self.bytes()?.to_vec(),
             unsent: self.bytes()?.to_vec(),
+            gaps: Vec::new(),
             extra: self.bytes()?.to_vec(),
         })
+    }
+
+    fn gaps(&mut self, connections: &mut [Connection]) -> Decoded<()> {
+        let mut parts = Vec::new();
+        for Connection { unsent, gaps, .. } in connections {
+            let mut last = 0;
+            *gaps = self.list(|input| {
+                let (at, sent, number) = (input.u64()?, input.u64()?, input.u32()? as usize);
+                if number == parts.len() {
+                    parts.push(Shared::new(input.bytes()?.to_vec()));
+                }
+                let is_in_order =
+                    (std::mem::replace(&mut last, at)..=unsent.len() as u64).contains(&at);
+                let rest = parts.get(number).and_then(|part| part.skip(sent.try_into().ok()?));
+                Ok((
+                    at as usize,
+                    rest.filter(|_| is_in_order).ok_or(FormatError::Invalid("output"))?,
+                ))
+            })?;
+        }
+        Ok(())
     }
 
     fn address(&mut self) -> Decoded<SocketAddr> {

@@ -1,8 +1,10 @@
 //! What one process leaves to the next. Times are milliseconds of the monotonic clock, which both
 //! share, unless a field says otherwise.
 
+use crate::frame::Gap;
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
+use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_zab::Tenure;
@@ -38,6 +40,15 @@ pub struct State {
 }
 
 impl State {
+    /// Returns the size of all unsent output, with each shared part once.
+    pub fn unsent_bytes(&self) -> usize {
+        let mut seen = HashSet::default();
+        let parts =
+            self.connections.iter().flat_map(|it| &it.gaps).map(|(_, part)| part.allocation());
+        let own = self.connections.iter().map(|it| &it.unsent[..]);
+        parts.filter(|part| seen.insert(part.as_ptr())).chain(own).map(<[u8]>::len).sum()
+    }
+
     /// Returns the transaction at which the new process has to stop its recovery; `None` if no
     /// client depends on that.
     pub fn applied(&self) -> Option<Milestone> {
@@ -154,6 +165,8 @@ pub struct Connection {
     pub unread: Vec<u8>,
     /// Bytes that the socket has not taken. The caller fills them in.
     pub unsent: Vec<u8>,
+    /// The shared parts that `unsent` leaves out.
+    pub gaps: Vec<Gap>,
     /// Whatever the caller adds, such as the descriptor.
     pub extra: Vec<u8>,
 }

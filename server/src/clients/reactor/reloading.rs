@@ -4,6 +4,8 @@
 use super::*;
 use crate::clients::tasks::{ReloadStep, Unfinished};
 use oxkeeper_net::ReadBuffer;
+use oxkeeper_replica::frame::Gap;
+use oxkeeper_replica::reload;
 use oxkeeper_tree::Tree;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 
@@ -25,6 +27,7 @@ pub struct Adopted {
     pub begun_ms: u64,
     pub unread: Vec<u8>,
     pub unsent: Vec<u8>,
+    pub gaps: Vec<Gap>,
 }
 
 impl Reactor {
@@ -125,18 +128,13 @@ impl Reactor {
         Some(self.connections.get(slot as usize)?.as_ref()?.stream.as_fd())
     }
 
-    /// Returns the size of all output that waits, with a shared part once for each connection.
-    pub fn unsent_bytes(&self) -> usize {
-        self.outputs.outlets.iter().map(|outlet| outlet.output.pending_bytes()).sum()
-    }
-
     /// Appends what has been received and not handled, and what waits to be sent.
-    pub fn copy_buffers(&self, slot: u32, unread: &mut Vec<u8>, unsent: &mut Vec<u8>) {
+    pub fn copy_buffers(&self, slot: u32, to: &mut reload::Connection) {
         if let Some(connection) = &self.connections[slot as usize] {
-            unread.extend_from_slice(connection.input.prefix());
+            to.unread.extend_from_slice(connection.input.prefix());
             let outputs::Outlet { output, is_dirty: _, is_queued: _ } =
                 &self.outputs.outlets[slot as usize];
-            output.copy_to(unsent);
+            (to.unsent, to.gaps) = output.export();
         }
     }
 
@@ -152,15 +150,16 @@ impl Reactor {
     /// in the backlog until [`ReloadStep::Resume`].
     pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<Adopted>) {
         self.is_accepting = false;
-        for Adopted { slot, accepted, begun_ms, unread, unsent } in connections {
+        for Adopted { slot, accepted, begun_ms, unread, unsent, mut gaps } in connections {
             let Some(connection) = self.install(now, front, slot, accepted) else { continue };
             connection.input = ReadBuffer::with(unread);
             if front.has_session(slot) {
                 // Without a session the time since then is limited, and the pause must not count.
                 (connection.phase, connection.times.begun_ms) = (Phase::Requests, begun_ms);
             }
-            if !unsent.is_empty() {
+            if !unsent.is_empty() || !gaps.is_empty() {
                 *self.outputs.out(slot) = unsent;
+                self.outputs.splice(slot, &mut gaps);
             }
         }
     }

@@ -294,6 +294,7 @@ impl Installed {
                 begun_ms: begun_ms(&connection),
                 unread: connection.unread,
                 unsent: connection.unsent,
+                gaps: connection.gaps,
             });
         }
         for (_, session, peer) in taken.closed.iter().filter(|closed| closed.1 != SessionId::NONE) {

@@ -30,8 +30,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Limit for the notes on sessions to be written.
 const NOTES_LIMIT: Duration = Duration::from_millis(50);
-/// Bound on the output that is carried. What connections share is copied for each of them.
-const MOST_UNSENT_BYTES: usize = 256 << 20;
+/// Bound on the output that is carried.
+const MAX_UNSENT_BYTES: usize = 256 << 20;
 
 /// The server while all its locks are held.
 struct Locked<'a> {
@@ -81,13 +81,6 @@ impl Exec<'_> {
         if !is_done {
             return Ok(Busy::Work);
         }
-        let unsent_bytes: usize = reactors.iter().map(|reactor| reactor.unsent_bytes()).sum();
-        if unsent_bytes > MOST_UNSENT_BYTES {
-            return Err(Refusal::Restart(format!(
-                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
-                 {MOST_UNSENT_BYTES} can be handed over"
-            )));
-        }
         let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
         let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
             let socket = reactors[usize::from(id.front)].socket(id.slot);
@@ -126,7 +119,14 @@ impl Exec<'_> {
         let Locked { reactors, fronts, tree, ids } = locked;
         reload::export_watches(fronts, ids, &mut state);
         for (id, it) in ids.iter().zip(&mut state.connections) {
-            reactors[usize::from(id.front)].copy_buffers(id.slot, &mut it.unread, &mut it.unsent);
+            reactors[usize::from(id.front)].copy_buffers(id.slot, it);
+        }
+        let unsent_bytes = state.unsent_bytes();
+        if unsent_bytes > MAX_UNSENT_BYTES {
+            return Refusal::Restart(format!(
+                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
+                 {MAX_UNSENT_BYTES} can be handed over"
+            ));
         }
         let kept: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
         let later_callers = self.reloader.callers.lock();
