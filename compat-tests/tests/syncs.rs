@@ -373,7 +373,7 @@ fn no_reply_leaves_before_the_sync_that_covers_it() {
 /// NFS without a lock service, FUSE and sandboxes lack some of these.
 #[test]
 fn the_server_does_without_calls_that_java_does_not_need() {
-    let calls = "flock,fsync,fadvise64,ftruncate,lseek,statfs,fstatfs";
+    let calls = "flock,fsync,sync_file_range,fadvise64,ftruncate,lseek,statfs,fstatfs";
     let (trace, inject) = (format!("trace={calls}"), format!("inject={calls}:error=ENOSYS"));
     let directory = TemporaryDirectory::new();
     let mut load = Load::new(3, 8, 27);

@@ -5,7 +5,9 @@
 //! calls `fcntl(F_FULLFSYNC)` in both. `tests/layer.rs` keeps the product from calling `fsync`
 //! by itself.
 
-pub use calls::{evict, in_memory, is_open_here_only, next_data};
+pub use calls::{
+    evict, in_memory, is_open_here_only, next_data, reports_errors_per_handle, write_back,
+};
 
 #[cfg(doc)]
 use std::fs::File;
@@ -17,7 +19,9 @@ mod calls {
     use std::fs::File;
     use std::io;
     use std::num::NonZeroU64;
+    use std::ops::Range;
     use std::os::fd::AsRawFd;
+    use std::sync::LazyLock;
 
     /// `libc` does not define it for all targets.
     const F_SETSIG: libc::c_int = 10;
@@ -39,6 +43,46 @@ mod calls {
     /// The system or the file system takes no such advice.
     pub fn evict(file: &File, end: Option<NonZeroU64>) -> io::Result<()> {
         Ok(rustix::fs::fadvise(file, 0, end, Advice::DontNeed)?)
+    }
+
+    /// Starts to write the dirty pages of a range, and optionally waits for them. This makes
+    /// nothing durable: it commits no metadata and does not flush the drive's cache.
+    ///
+    /// # Errors
+    /// Those of `sync_file_range`. A later fsync of this handle does not report them again.
+    pub fn write_back(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {
+        const WAIT: u32 = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+        // A length of 0 would mean the rest of the file.
+        if range.is_empty() {
+            return Ok(());
+        }
+        let flags = libc::SYNC_FILE_RANGE_WRITE | if waits { WAIT } else { 0 };
+        let (offset, length) = (range.start.cast_signed(), (range.end - range.start).cast_signed());
+        // SAFETY: the call takes a descriptor, which `file` keeps open, and numbers.
+        match unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
+    /// Whether fsync reports a write error to each open handle of a file, as Linux does since 4.13.
+    /// Older kernels report it to the first caller only.
+    pub fn reports_errors_per_handle() -> bool {
+        static ANSWER: LazyLock<bool> = LazyLock::new(|| {
+            // SAFETY: the structure consists of byte arrays, for which zeros are valid. The call
+            // writes terminated strings into them, or leaves them empty.
+            unsafe {
+                let mut names: libc::utsname = std::mem::zeroed();
+                libc::uname(&raw mut names);
+                has_errseq(&std::ffi::CStr::from_ptr(names.release.as_ptr()).to_string_lossy())
+            }
+        });
+        *ANSWER
+    }
+
+    pub(super) fn has_errseq(release: &str) -> bool {
+        let numbers = release.split(|c: char| !c.is_ascii_digit());
+        numbers.map_while(|number| number.parse::<u32>().ok()).ge([4, 13])
     }
 
     /// Whether this is the only open handle of a file in the whole system. Also `false` if that is
@@ -77,6 +121,7 @@ mod calls {
     use std::fs::File;
     use std::io::{self, ErrorKind};
     use std::num::NonZeroU64;
+    use std::ops::Range;
 
     /// Returns `offset`, so that the whole file is read.
     ///
@@ -92,6 +137,19 @@ mod calls {
     /// Always `Unsupported`.
     pub fn evict(_file: &File, _end: Option<NonZeroU64>) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
+    }
+
+    /// Leaves the pages to the next fsync.
+    ///
+    /// # Errors
+    /// None.
+    pub fn write_back(_file: &File, _range: Range<u64>, _waits: bool) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns `false`, since the system does not promise it.
+    pub fn reports_errors_per_handle() -> bool {
+        false
     }
 
     /// Returns `false`, since other handles are unknown.
@@ -133,6 +191,17 @@ mod tests {
         file.write_all(b"text").unwrap();
         for _ in 0..2 {
             assert_eq!(std::fs::read(&path).unwrap(), b"text");
+        }
+    }
+
+    #[test]
+    #[cfg(linux_calls)]
+    fn old_and_unknown_kernels_report_a_write_error_once() {
+        for release in ["3.10.0-1160.el7.x86_64", "4.9.0-19-amd64", "4.12.14", "", "custom"] {
+            assert!(!calls::has_errseq(release), "{release}");
+        }
+        for release in ["4.13-rc1", "4.18.0-553.el8", "5.4.0", "10.0.1"] {
+            assert!(calls::has_errseq(release), "{release}");
         }
     }
 

@@ -3,17 +3,20 @@
 //! [`crate::sim_disk`] is the other implementation. Errors are returned as they are, and the caller
 //! decides what they mean.
 
+mod release;
+
+pub use release::is_release_queue_full;
+
 use crate::names;
 use rustix::io::Errno;
 use std::fs;
 use std::io;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Once, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Once};
 
 /// A disk that several owners share.
 pub type DiskRef = Arc<dyn Disk>;
@@ -133,6 +136,15 @@ pub trait DiskFile: Send + Sync {
     fn set_size(&self, size: u64) -> io::Result<()>;
     /// Makes content and length durable (fdatasync).
     fn sync_data(&self) -> io::Result<()>;
+    /// Starts to write the dirty pages of a range, and optionally waits for them. This makes
+    /// nothing durable, but an error counts as a failed fsync.
+    fn write_back(&self, _range: Range<u64>, _waits: bool) -> io::Result<()> {
+        Ok(())
+    }
+    /// Whether an fsync reports a write error even if another handle has reported it already.
+    fn reports_errors_per_handle(&self) -> bool {
+        true
+    }
     /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole
     /// follows.
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
@@ -307,15 +319,8 @@ impl Disk for RealDisk {
         // Opened before it is removed, so that its space can be freed in steps.
         let file = fs::OpenOptions::new().write(true).open(path).ok();
         fs::remove_file(path)?;
-        let is_ours = |file: &fs::File| {
-            let is_large = |metadata: fs::Metadata| {
-                metadata.nlink() == 0 && metadata.len() >= LARGE_FILE_BYTES
-            };
-            // A backup or a catch-up may still read the file.
-            file.metadata().is_ok_and(is_large) && oxkeeper_kernel::is_open_here_only(file)
-        };
-        if let Some(file) = file.filter(is_ours) {
-            release(file);
+        if let Some(file) = file {
+            release::release(file);
         }
         Ok(())
     }
@@ -385,37 +390,6 @@ fn is_history(entry: &fs::DirEntry) -> bool {
     names::log_zxid(&name).is_some() || names::snapshot_zxid(&name).is_some()
 }
 
-/// Files from this size on are freed in steps of `RELEASE_BYTES`, with a pause of `RELEASE_REST`.
-/// On a disk with discards, removing 200 MB at once holds up the log's next fsync for 130 ms.
-const LARGE_FILE_BYTES: u64 = 16 << 20;
-const RELEASE_BYTES: u64 = 8 << 20;
-const RELEASE_REST: Duration = Duration::from_millis(50);
-
-/// Frees the space of removed files on a thread, one after the other. If that fails or the process
-/// ends, the system does so at once.
-fn release(file: fs::File) {
-    static FILES: OnceLock<Sender<fs::File>> = OnceLock::new();
-    let begin = || {
-        let (files, waiting) = channel::<fs::File>();
-        let work = move || waiting.into_iter().for_each(|file| release_in_steps(&file));
-        // Without the thread the file is dropped at once.
-        let _ = std::thread::Builder::new().name("Release".to_owned()).spawn(work);
-        files
-    };
-    let _ = FILES.get_or_init(begin).send(file);
-}
-
-fn release_in_steps(file: &fs::File) {
-    let mut left = file.metadata().map_or(0, |metadata| metadata.len());
-    while left > RELEASE_BYTES {
-        left -= RELEASE_BYTES;
-        if file.set_len(left).and_then(|()| file.sync_data()).is_err() {
-            return;
-        }
-        std::thread::sleep(RELEASE_REST);
-    }
-}
-
 struct RealFile(fs::File, OpenMode);
 
 impl DiskFile for RealFile {
@@ -457,6 +431,17 @@ impl DiskFile for RealFile {
             }
             outcome => outcome,
         }
+    }
+
+    fn write_back(&self, range: Range<u64>, waits: bool) -> io::Result<()> {
+        match oxkeeper_kernel::files::write_back(&self.0, range, waits) {
+            Err(error) if is_unsupported(&error) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    fn reports_errors_per_handle(&self) -> bool {
+        oxkeeper_kernel::files::reports_errors_per_handle()
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {

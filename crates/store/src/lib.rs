@@ -33,6 +33,7 @@ pub mod standing;
 pub mod store;
 mod truncate;
 pub mod txn_log;
+mod write_back;
 
 pub use disk::{Disk, DiskFile, DiskRef, FileRef, RealDisk};
 pub use epochs::{EpochFiles, Epochs, begin_as_new_member};
@@ -40,3 +41,4 @@ pub use recovery::{Damaged, OpenError, OpenOptions};
 pub use standing::StartFindings;
 pub use store::{Directories, Logged, Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
+pub use write_back::Pace;

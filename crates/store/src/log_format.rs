@@ -30,8 +30,8 @@ pub const ERROR_TYPE: i32 = -1;
 /// megabytes of data each.
 pub const LONGEST_BATCH_BYTES: usize = 8 << 20;
 
-/// The length from which a batch is written and fsynced in pieces. On a shared disk no fsync then
-/// waits for more than one piece, and a power cut leaves no more in doubt.
+/// The length of one write. A single record that exceeds [`LONGEST_BATCH_BYTES`] is also fsynced in
+/// such pieces, so that a power cut can damage only the last one.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// The unit that a disk writes atomically.

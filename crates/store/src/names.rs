@@ -31,6 +31,8 @@ pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
 pub const NEXT_LOG: &str = "oxkeeper.tmp.next-log";
 /// The file by which the log tries whether a full disk has room again.
 pub const TRIAL: &str = "oxkeeper.tmp.trial";
+/// The rest of a snapshot for a slow learner. The name is removed as soon as the file is open.
+pub const SPILL: &str = "oxkeeper.tmp.spill";
 /// The prefix of a staged history, which is to replace the old one.
 pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
 /// The mark that the staged history is complete and replaces the old one.

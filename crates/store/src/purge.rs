@@ -6,7 +6,7 @@ use crate::snapshot;
 use crate::store::Store;
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The fewest snapshots that are retained, as in Java.
 pub const LEAST_RETAINED: usize = 3;
@@ -16,6 +16,15 @@ pub struct Unread {
     /// Where it is.
     pub path: PathBuf,
     key: (String, u64),
+}
+
+/// The files that a purge removes.
+#[derive(Default)]
+pub struct Obsolete {
+    /// The files, in the order in which to remove them.
+    pub files: Vec<PathBuf>,
+    /// The verified snapshot that makes them obsolete.
+    retained: PathBuf,
 }
 
 impl Store {
@@ -90,21 +99,31 @@ impl Store {
     /// long as it is newer than the oldest that stays. Replaced histories go when the new one has
     /// as many snapshots.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {
+        let obsolete = self.obsolete(retain)?;
+        obsolete.files.iter().try_for_each(|path| self.remove_obsolete(&obsolete, path))?;
+        Ok(obsolete.files)
+    }
+
+    /// Returns the files that [`Store::purge`] would remove. To avoid a long lock, remove them one
+    /// at a time with [`Store::remove_obsolete`].
+    pub fn obsolete(&mut self, retain: usize) -> io::Result<Obsolete> {
         while let Some(unread) = self.unread(retain)? {
-            let outcome = snapshot::verify(&self.disk, &unread.path).map(drop);
+            let outcome = snapshot::read_back(&self.disk, &unread.path, &mut || Ok(())).map(drop);
             self.note_read(unread, outcome);
         }
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let found = self.snapshots()?;
         let Ok(Some(oldest_retained)) = self.oldest_retained(&found, retain) else {
-            return Ok(Vec::new());
+            return Ok(Obsolete::default());
         };
         let mut removed = Vec::new();
-        debug_assert!(
-            found.iter().any(|(zxid, entry)| *zxid == oldest_retained
-                && self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&true)),
-            "read-back-before-purge: the oldest retained snapshot was verified"
-        );
+        let is_verified =
+            |entry: &Entry| self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&true);
+        let retained = found
+            .iter()
+            .find(|(zxid, entry)| *zxid == oldest_retained && is_verified(entry))
+            .map(|(_, entry)| snapshots.join(&entry.name))
+            .expect("read-back-before-purge: the oldest retained snapshot was verified");
         // Snapshots go before logs, and both oldest first. If the process ends in between, no
         // snapshot is left without the logs after it. One fsync at the end is enough: whatever a
         // power cut brings back is older than the retained snapshots, from which a start begins.
@@ -128,13 +147,24 @@ impl Store {
                 .map(|(_, name)| logs.join(name)),
         );
         removed.extend(self.replaced_before(oldest_retained)?);
-        for path in &removed {
-            self.disk.remove(path)?;
+        self.own.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
+        Ok(Obsolete { files: removed, retained })
+    }
+
+    /// Removes one of the obsolete files. After the last one, makes the removals durable.
+    ///
+    /// # Errors
+    /// When the disk fails, or the history was truncated or replaced since the files were listed.
+    pub fn remove_obsolete(&mut self, obsolete: &Obsolete, path: &Path) -> io::Result<()> {
+        if !self.disk.exists(&obsolete.retained)? {
+            let retained = obsolete.retained.display();
+            return Err(io::Error::other(format!("the retained snapshot {retained} is gone")));
         }
-        if !removed.is_empty() {
-            self.disk.sync_directory(&snapshots)?;
-            self.disk.sync_directory(&logs)?;
+        self.disk.remove(path)?;
+        if obsolete.files.last().is_some_and(|last| last == path) {
+            self.disk.sync_directory(&self.directories.snapshots())?;
+            self.disk.sync_directory(&self.directories.logs())?;
         }
-        Ok(removed)
+        Ok(())
     }
 }

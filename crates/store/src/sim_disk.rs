@@ -41,6 +41,8 @@ struct State {
     pending_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
     faults: Vec<Fault>,
+    /// As before Linux 4.13, only the fsync that fails reports the error.
+    reports_errors_once: bool,
     capacity_bytes: Option<u64>,
     counts: Counts,
     /// The power fails after so many operations that change something.
@@ -278,6 +280,11 @@ impl SimDisk {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
+    /// Makes only the failing fsync report its error, and not those of other handles.
+    pub fn report_errors_once(&self) {
+        self.state().reports_errors_once = true;
+    }
+
     /// Returns an independent copy with the same two halves.
     pub fn fork(&self) -> Self {
         let state = self.state();
@@ -291,6 +298,7 @@ impl SimDisk {
             pending_names: state.pending_names.clone(),
             locks: BTreeSet::new(),
             faults: Vec::new(),
+            reports_errors_once: state.reports_errors_once,
             capacity_bytes: state.capacity_bytes,
             counts: state.counts,
             power_left: None,
@@ -735,8 +743,16 @@ impl DiskFile for SimFile {
                 file.sync();
             }
             let is_new = self.told.swap(file.failures, Ordering::Relaxed) != file.failures;
-            if is_new { Err(input_output_error()) } else { Ok(()) }
+            if failed || (is_new && !state.reports_errors_once) {
+                Err(input_output_error())
+            } else {
+                Ok(())
+            }
         })
+    }
+
+    fn reports_errors_per_handle(&self) -> bool {
+        !self.disk.state().reports_errors_once
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {

@@ -578,6 +578,13 @@ impl Store {
         SnapshotWriter::create_staged(&self.disk, &self.directories.snapshots(), zxid)
     }
 
+    /// Creates a file without a name beside the snapshots. Its space is freed when it is closed.
+    pub fn spill_file(&mut self) -> io::Result<crate::FileRef> {
+        let path = self.directories.snapshots().join(names::SPILL);
+        let file = self.disk.open(&path, OpenMode::Create)?;
+        self.disk.remove(&path).map(|()| file)
+    }
+
     /// Opens the staged snapshot, once it is finished.
     pub fn staged_snapshot(&self, zxid: Zxid) -> io::Result<SnapshotReader> {
         let name =

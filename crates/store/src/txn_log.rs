@@ -23,7 +23,7 @@ use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use zero_ahead::{Frontier, Next};
 
@@ -154,7 +154,8 @@ pub struct TxnLog {
     last_durable: Option<Zxid>,
     earlier_bytes: u64,
     buffer: Vec<u8>,
-    failed: Option<String>,
+    /// Why the log is in doubt. The helper thread sets it, too.
+    failed: Arc<OnceLock<String>>,
     has_reserve: bool,
     index: LogIndex,
     /// The prefix of its file names, which only a staged history has.
@@ -218,7 +219,7 @@ impl TxnLog {
             last_durable: last,
             earlier_bytes,
             buffer: Vec::new(),
-            failed: None,
+            failed: Arc::default(),
             has_reserve: false,
             index: LogIndex::default(),
             prefix: "",
@@ -325,7 +326,7 @@ impl TxnLog {
             };
             buffer.clear();
             buffer.extend_from_slice(&FILE_HEADER);
-            let mut pieces = Pieces { file: &*file, buffer, at: 0, force_sync };
+            let mut pieces = Pieces { file: &*file, buffer, at: 0, window_start: 0, force_sync };
             payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
             if is_new {
                 pieces.buffer.resize((filled - pieces.at) as usize, 0);
@@ -402,6 +403,7 @@ impl TxnLog {
                 file: &*current.file,
                 buffer: &mut self.buffer,
                 at: current.position,
+                window_start: current.position,
                 force_sync,
             };
             payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
@@ -475,12 +477,11 @@ impl TxnLog {
                 outcome = self.disk.sync_directory(&self.directory);
             }
             if let Err(error) = outcome {
-                let reason =
-                    format!("cannot bring the log {} to the disk: {error}", current.path.display());
-                return Err(match self.fail(reason) {
-                    AppendError::Fatal(reason) => SyncError(reason),
-                    AppendError::NoSpace => unreachable!("fail is fatal"),
-                });
+                let _ = self.failed.set(sync_failure(&current.path, &error));
+            }
+            // An fsync of the helper may have failed meanwhile.
+            if let Some(reason) = self.failed.get() {
+                return Err(SyncError(reason.clone()));
             }
             current.is_named = true;
             // The record comes before the first acknowledgement, so that a start after any crash
@@ -636,16 +637,19 @@ impl TxnLog {
     }
 
     fn check(&self) -> Result<(), SyncError> {
-        match &self.failed {
+        match self.failed.get() {
             Some(reason) => Err(SyncError(reason.clone())),
             None => Ok(()),
         }
     }
 
     fn fail(&mut self, reason: String) -> AppendError {
-        self.failed = Some(reason.clone());
-        AppendError::Fatal(reason)
+        AppendError::Fatal(self.failed.get_or_init(|| reason).clone())
     }
+}
+
+fn sync_failure(path: &Path, error: &io::Error) -> String {
+    format!("cannot bring the log {} to the disk: {error}", path.display())
 }
 
 fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
@@ -655,33 +659,44 @@ fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
     })
 }
 
-/// Writes a batch in pieces of whole records, with an fsync between them.
+/// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
+/// [`LONGEST_BATCH_BYTES`].
 struct Pieces<'a> {
     file: &'a dyn DiskFile,
     /// The bytes that are not written yet.
     buffer: &'a mut Vec<u8>,
     /// Their offset in the file.
     at: u64,
+    /// The offset of the first record of this batch that is not wholly durable.
+    window_start: u64,
     force_sync: bool,
 }
 
 impl Pieces<'_> {
     fn record(&mut self, payload: &[u8]) -> io::Result<()> {
-        if self.buffer.len() > FILE_HEADER.len()
-            && self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES > PIECE_BYTES
-        {
+        let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
+        let exceeds_window = self.exceeds_window(length);
+        if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
             self.write()?;
-            self.sync()?;
+            if exceeds_window {
+                self.sync()?;
+                self.window_start = self.at;
+            }
         }
         write_record(self.buffer, payload);
         Ok(())
     }
 
-    /// A single record may be longer than a piece.
+    fn exceeds_window(&self, buffered: usize) -> bool {
+        self.at + buffered as u64 - self.window_start > LONGEST_BATCH_BYTES as u64
+    }
+
+    /// A single record may be longer than the window.
     fn write(&mut self) -> io::Result<()> {
         let buffer = std::mem::take(self.buffer);
+        let is_oversized = self.exceeds_window(buffer.len());
         for (nth, piece) in buffer.chunks(PIECE_BYTES).enumerate() {
-            if nth > 0 {
+            if nth > 0 && is_oversized {
                 self.sync()?;
             }
             self.file.write_all_at(piece, self.at)?;
@@ -693,7 +708,8 @@ impl Pieces<'_> {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.force_sync { self.file.sync_data() } else { Ok(()) }
+        // The kind is hidden because ENOSPC from an fsync is final too, unlike that from a write.
+        if self.force_sync { self.file.sync_data().map_err(io::Error::other) } else { Ok(()) }
     }
 }
 

@@ -167,6 +167,19 @@ fn purge_keeps_good_snapshots_and_the_logs_they_need() {
     assert!(opened.store.read_log(Zxid(9)).is_err(), "the log before is gone");
 }
 
+#[test]
+fn a_purge_stops_when_the_history_changes_under_it() {
+    let disk = filled(&[5, 12, 18, 25]);
+    let mut store = open(&disk).unwrap().store;
+    let obsolete = store.obsolete(3).unwrap();
+    stage(&store, Zxid(5));
+    store.adopt_staged(Zxid(6)).unwrap();
+    let only_snapshot = Path::new(DIRECTORY).join("snapshot.5");
+    assert!(obsolete.files.contains(&only_snapshot));
+    assert!(store.remove_obsolete(&obsolete, &only_snapshot).is_err());
+    assert!(store.unread(3).unwrap().is_some_and(|unread| unread.path == only_snapshot));
+}
+
 /// The history of a leader: a snapshot, and one record behind it.
 fn stage(store: &Store, leaders: Zxid) {
     let mut writer = store.staged_snapshot_writer(leaders).unwrap();

@@ -36,9 +36,20 @@ fn a_failed_sync_of_the_zeros_is_not_kept_from_the_log() {
     log.append(&[payload(2, b"two")]).expect("space");
     // The disk fails while the helper syncs: what the log has written is as lost as the zeros.
     disk.fail_sync(0);
+    // The log must not depend on the kernel to repeat the error.
+    disk.report_errors_once();
     helper.run().expect_err("the helper is told");
     log.sync().expect_err("and the log is told, too");
     log.append(&[payload(3, b"three")]).expect_err("nothing more is written");
+}
+
+#[test]
+fn only_the_writer_syncs_the_log_on_an_old_kernel() {
+    let disk = SimDisk::new();
+    disk.report_errors_once();
+    let mut log = begin(&disk);
+    log.append(&[payload(1, b"one")]).expect("space");
+    assert!(log.prepare_ahead().is_none());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_store::log_format::{FILE_HEADER, decode_log};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::txn_log::padded_size;
-use oxkeeper_store::{AppendError, LogOptions, Synced, TxnLog};
+use oxkeeper_store::{AppendError, LogOptions, Pace, Synced, TxnLog};
 use std::path::Path;
 use std::time::Duration;
 
@@ -81,6 +81,9 @@ fn filling_ahead_never_touches_a_record() {
 fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
     use std::os::unix::fs::MetadataExt as _;
     const TXNS: i64 = 300;
+    if !oxkeeper_kernel::files::reports_errors_per_handle() {
+        return;
+    }
     let temporary = tempfile::tempdir().unwrap();
     let directory = temporary.path();
     let mut log =
@@ -350,4 +353,44 @@ fn a_directory_in_use_is_refused() {
     drop(first);
     assert!(open(&disk).is_ok());
     let _ = directories();
+}
+
+#[test]
+fn bulk_writes_take_one_fsync_for_8_mib() {
+    use std::io::Write as _;
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
+    log.append(&[payload(1, b"x")]).unwrap();
+    log.sync().unwrap();
+    let mut before = disk.counts().syncs;
+    let mut syncs = || disk.counts().syncs - std::mem::replace(&mut before, disk.counts().syncs);
+
+    log.prepare_ahead().unwrap().run().unwrap();
+    assert_eq!(syncs(), 1, "zeros");
+
+    // Eight of these fit into the window that recovery tolerates, and nine do not.
+    log.append(&(2..19).map(|zxid| payload(zxid, &vec![7; 1_000_000])).collect::<Vec<_>>())
+        .unwrap();
+    assert_eq!(syncs(), 2, "a batch");
+    disk.lose_unsynced();
+    let opened = open(&disk).unwrap();
+    assert_eq!(opened.last_zxid, Zxid(17));
+
+    for (pace, expected) in [(Pace::Background, 3), (Pace::FullSpeed, 2)] {
+        syncs();
+        let mut writer = opened.store.snapshot_writer(Zxid(17), Default::default()).unwrap();
+        writer.set_pace(pace);
+        writer.write_all(&vec![7; 9 << 20]).unwrap();
+        writer.finish_unverified().unwrap();
+        assert_eq!(syncs(), expected, "a snapshot and its name, {pace:?}");
+    }
+}
+
+#[test]
+fn a_record_beyond_the_window_is_synced_in_pieces() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    let before = disk.counts().syncs;
+    log.append(&[payload(1, b"x"), payload(2, &vec![7; 8 << 20]), payload(3, b"x")]).unwrap();
+    assert_eq!(disk.counts().syncs - before, 1 + 9, "before it, and after each piece");
 }

@@ -43,7 +43,17 @@ pub fn verify_resting(
     verify_all(SnapshotReader::open(disk, path)?, rest)
 }
 
-pub(super) fn verify_all(
+/// Does the same as [`verify_resting`] with what the disk holds, and not the page cache.
+pub fn read_back(
+    disk: &DiskRef,
+    path: &Path,
+    rest: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<SnapshotEnd> {
+    let _ = disk.open(path, OpenMode::Read)?.evict();
+    verify_all(SnapshotReader::open_ahead(disk, path, false)?, rest)
+}
+
+fn verify_all(
     mut reader: SnapshotReader,
     rest: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<SnapshotEnd> {
@@ -101,7 +111,7 @@ impl SnapshotReader {
         Self::open_ahead(disk, path, true)
     }
 
-    pub(super) fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
+    fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         let size = file.size()?;
         let compression = packing(&*file)?;

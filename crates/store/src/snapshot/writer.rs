@@ -1,24 +1,16 @@
-//! Writes snapshot files, which get their name only when they are durable and verified.
+//! Writes snapshot files, which get their name only when they are durable.
 
-use super::reader::verify_all;
 use super::{
-    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, SnapshotReader, TERMINATOR, damaged,
+    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, TERMINATOR, damaged, read_back,
 };
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
+use crate::write_back::{Pace, WriteBack};
 use oxkeeper_proto::zxid::Zxid;
 use simd_adler32::Adler32;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-/// A snapshot is fsynced in pieces, so that the log's fdatasync waits for no more than one of them
-/// (the longest fsync beside a snapshot: 8 ms with these, 16 ms with a megabyte, 320 ms if the
-/// system writes back).
-const FSYNC_EVERY_BYTES: u64 = 256 << 10;
-/// Snapshots up to this size are verified without a pause.
-const RESTS_FROM_BYTES: u64 = 2 << 20;
-const LONGEST_REST: Duration = Duration::from_millis(20);
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 
@@ -72,7 +64,8 @@ impl SnapshotWriter {
         let file = FileWriter {
             file: disk.open(&temporary, OpenMode::Create)?,
             offset: 0,
-            dirty_bytes: 0,
+            write_back: WriteBack::starting_at(0),
+            pace: Pace::FullSpeed,
             buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
         };
         let packer = match compression {
@@ -101,6 +94,15 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
+    /// Sets the pace of the following writes. A new writer runs at full speed.
+    pub fn set_pace(&mut self, pace: Pace) {
+        match self.packer.as_mut().expect("taken only by finish") {
+            Packer::None(file) => file.pace = pace,
+            Packer::Gz(gz) => gz.get_mut().pace = pace,
+            Packer::Snappy(snappy) => snappy.file.pace = pace,
+        }
+    }
+
     fn seal(&mut self) -> io::Result<()> {
         let sum = u64::from(self.sum.finish());
         self.write_all(&sum.to_be_bytes())?;
@@ -109,18 +111,9 @@ impl SnapshotWriter {
 
     /// Ends the body, whose terminator was written, writes the sections asked for, and makes the
     /// file durable under its name. Java readers with default settings want both sections, neither,
-    /// or the digest only. A large file is verified in a third of the disk's time, and the rest is
-    /// left to others.
+    /// or the digest only.
     pub fn finish(self, end: SnapshotEnd) -> io::Result<SnapshotFile> {
-        if self.written < RESTS_FROM_BYTES {
-            return self.finish_resting(end, &mut || Ok(()));
-        }
-        let mut since = Instant::now();
-        self.finish_resting(end, &mut || {
-            std::thread::sleep((since.elapsed() * 2).min(LONGEST_REST));
-            since = Instant::now();
-            Ok(())
-        })
+        self.finish_resting(end, &mut || Ok(()))
     }
 
     /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece.
@@ -130,6 +123,24 @@ impl SnapshotWriter {
         end: SnapshotEnd,
         rest: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
+        let size_bytes = self.sync(end)?;
+        // The purge may remove the older snapshots that could replace this one
+        // (`read-back-before-purge`).
+        if read_back(&self.disk, &self.temporary, rest)? != end {
+            return Err(damaged("the snapshot reads back with another end than was written"));
+        }
+        self.publish(size_bytes)
+    }
+
+    /// Makes the file durable under its name, and leaves it in the page cache for a caller that
+    /// loads it next. The purge reads it back before it relies on it.
+    pub fn finish_unverified(mut self) -> io::Result<()> {
+        let size_bytes = self.sync(SnapshotEnd::default())?;
+        self.publish(size_bytes).map(drop)
+    }
+
+    /// Writes the end of the file, makes its content durable, and returns its length.
+    fn sync(&mut self, end: SnapshotEnd) -> io::Result<u64> {
         self.seal()?;
         if let Some(digest) = end.digest {
             debug_assert!(digest.version >= 2, "older versions wrote text");
@@ -148,26 +159,20 @@ impl SnapshotWriter {
             Packer::Snappy(snappy) => snappy.finish()?,
         };
 
-        // 1. The bytes come before the name. A start takes a snapshot's name as proof that the
+        // The bytes come before the name. A start takes a snapshot's name as proof that the
         // history reached its zxid, so a power cut must not leave that name on a partial file.
         file.flush()?;
         file.file.sync_data()?;
+        Ok(file.offset)
+    }
 
-        // 2. Read the file back, from the disk and not from the cache. Once it has its name, the
-        // purge may remove the older snapshots that could replace it (`read-back-before-purge`).
-        let _ = file.file.evict();
-        let read_back =
-            verify_all(SnapshotReader::open_ahead(&self.disk, &self.temporary, false)?, rest)?;
-        if read_back != end {
-            return Err(damaged("the snapshot reads back with another end than was written"));
-        }
-
-        // 3. Make the name durable before the caller builds on it. A power cut must not undo the
+    fn publish(mut self, size_bytes: u64) -> io::Result<SnapshotFile> {
+        // Make the name durable before the caller builds on it. A power cut must not undo the
         // rename after the first log was begun (`snapshot-before-log`) or older files were purged.
         self.disk.rename(&self.temporary, &self.directory.join(&self.name))?;
         self.named = true;
         self.disk.sync_directory(&self.directory)?;
-        Ok(SnapshotFile { zxid: self.zxid, name: self.name.clone(), size_bytes: file.offset })
+        Ok(SnapshotFile { zxid: self.zxid, name: self.name.clone(), size_bytes })
     }
 }
 
@@ -216,7 +221,8 @@ impl Drop for SnapshotWriter {
 struct FileWriter {
     file: FileRef,
     offset: u64,
-    dirty_bytes: u64,
+    write_back: WriteBack,
+    pace: Pace,
     buffer: Vec<u8>,
 }
 
@@ -224,26 +230,22 @@ impl FileWriter {
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;
-        self.dirty_bytes += bytes.len() as u64;
-        if self.dirty_bytes >= FSYNC_EVERY_BYTES {
-            self.file.sync_data()?;
-            self.dirty_bytes = 0;
-        }
-        Ok(())
+        self.write_back.advance(&*self.file, self.offset, self.pace)
     }
 }
 
 impl Write for FileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() + bytes.len() > WRITE_BUFFER_BYTES {
-            self.flush()?;
-        }
-        if bytes.len() >= WRITE_BUFFER_BYTES {
-            self.put(bytes)?;
+        let taken = bytes.len().min(WRITE_BUFFER_BYTES - self.buffer.len());
+        if taken == WRITE_BUFFER_BYTES {
+            self.put(&bytes[..taken])?;
         } else {
-            self.buffer.extend_from_slice(bytes);
+            self.buffer.extend_from_slice(&bytes[..taken]);
+            if self.buffer.len() == WRITE_BUFFER_BYTES {
+                self.flush()?;
+            }
         }
-        Ok(bytes.len())
+        Ok(taken)
     }
 
     fn flush(&mut self) -> io::Result<()> {

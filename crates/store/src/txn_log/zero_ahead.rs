@@ -8,18 +8,17 @@
 //! one is written, under a temporary name. Otherwise the batches that come when it begins would
 //! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
 
-use super::{TxnLog, padded_size, unpoisoned};
+use super::{TxnLog, padded_size, sync_failure, unpoisoned};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::log_format::FILE_HEADER;
 use crate::names;
+use crate::write_back::{Pace, WriteBack};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// The size of one write of the helper that fills space ahead. The log may have to wait for one.
 const ZERO_CHUNK_BYTES: usize = 64 << 10;
-/// The helper fsyncs after so many bytes, since an fsync of the log waits for its zeros, too.
-const ZERO_FSYNC_BYTES: u64 = 256 << 10;
 /// The space that is filled ahead of the log: more than a fast client can use while the helper
 /// sleeps (100 MB/s for 80 ms).
 const ZERO_AHEAD_BYTES: u64 = 8 << 20;
@@ -72,8 +71,9 @@ enum Task {
 }
 
 impl ZeroAhead {
-    /// Prepares the space. An error costs speed and not safety, since the log then writes into a
-    /// hole and finds a full disk itself.
+    /// Prepares the space. A failed fsync of the open log is final: the log refuses all further
+    /// writes. Other errors cost only speed, since the log then writes into a hole and finds a full
+    /// disk itself.
     pub fn run(self) -> io::Result<()> {
         match self.0 {
             Task::Fill(filling) => filling.run(),
@@ -111,16 +111,12 @@ impl Beginning {
         // starts on a log without records, but not on one that has zeros in place of its header.
         let mut chunk = vec![0; ZERO_CHUNK_BYTES];
         chunk[..FILE_HEADER.len()].copy_from_slice(&FILE_HEADER);
-        let mut dirty_bytes = 0;
+        let mut write_back = WriteBack::starting_at(0);
         for start in (0..filled).step_by(ZERO_CHUNK_BYTES) {
             let n = (filled - start).min(ZERO_CHUNK_BYTES as u64);
             file.write_all_at(&chunk[..n as usize], start)?;
             chunk[..FILE_HEADER.len()].fill(0);
-            dirty_bytes += n;
-            if dirty_bytes >= ZERO_FSYNC_BYTES {
-                file.sync_data()?;
-                dirty_bytes = 0;
-            }
+            write_back.advance(&*file, start + n, Pace::Background)?;
         }
         file.set_size(self.size)?;
         file.sync_data()
@@ -133,6 +129,7 @@ struct Filling {
     path: PathBuf,
     frontier: Arc<Mutex<Frontier>>,
     until: u64,
+    failed: Arc<OnceLock<String>>,
 }
 
 impl Filling {
@@ -142,25 +139,25 @@ impl Filling {
         // log would acknowledge records that were never written (`first-sync-counts`).
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
-        let mut dirty_bytes = 0;
+        let fail = |error: &io::Error| drop(self.failed.set(sync_failure(&self.path, error)));
+        let mut write_back = None;
+        let mut last_end = None;
         loop {
-            {
-                let mut frontier = unpoisoned(&self.frontier);
-                let start = frontier.zeroed.max(frontier.written);
-                if start >= self.until {
-                    break;
-                }
-                let n = (self.until - start).min(ZERO_CHUNK_BYTES as u64);
-                file.write_all_at(&zeros[..n as usize], start)?;
-                frontier.zeroed = start + n;
-                dirty_bytes += n;
+            let mut frontier = unpoisoned(&self.frontier);
+            let start = frontier.zeroed.max(frontier.written);
+            // The frontier moves back when the disk is full.
+            if start >= self.until || last_end > Some(start) {
+                break;
             }
-            if dirty_bytes >= ZERO_FSYNC_BYTES {
-                file.sync_data()?;
-                dirty_bytes = 0;
-            }
+            let end = self.until.min(start + ZERO_CHUNK_BYTES as u64);
+            file.write_all_at(&zeros[..(end - start) as usize], start)?;
+            frontier.zeroed = end;
+            drop(frontier);
+            last_end = Some(end);
+            let write_back = write_back.get_or_insert_with(|| WriteBack::starting_at(start));
+            write_back.advance(&*file, end, Pace::Background).inspect_err(fail)?;
         }
-        if dirty_bytes > 0 { file.sync_data() } else { Ok(()) }
+        if last_end.is_some() { file.sync_data().inspect_err(fail) } else { Ok(()) }
     }
 }
 
@@ -186,21 +183,27 @@ impl TxnLog {
         let current =
             self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
         let mut frontier = unpoisoned(&current.frontier);
-        if self.failed.is_some() || frontier.busy {
+        if self.failed.get().is_some() || frontier.busy {
             return None;
         }
         let expected = txns.saturating_mul(current.position.div_ceil(current.records));
         let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
         let least = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
         let until = (current.position + ahead).min(current.size);
-        if frontier.zeroed >= until || frontier.zeroed >= current.position + least {
+        // Where only the first fsync sees a write error, the helper must not sync the open log: the
+        // writer could acknowledge lost records before it hears of the error.
+        if !current.file.reports_errors_per_handle()
+            || frontier.zeroed >= until
+            || frontier.zeroed >= current.position + least
+        {
             let enough_until = frontier.zeroed.saturating_sub(least);
             drop(frontier);
             return self.prepare_next(enough_until);
         }
         frontier.busy = true;
         let (path, frontier) = (current.path.clone(), current.frontier.clone());
-        Some(ZeroAhead(Task::Fill(Filling { disk: self.disk.clone(), path, frontier, until })))
+        let (disk, failed) = (self.disk.clone(), self.failed.clone());
+        Some(ZeroAhead(Task::Fill(Filling { disk, path, frontier, until, failed })))
     }
 
     /// Has old records of a saturated log dropped from the page cache. The next ones then get the

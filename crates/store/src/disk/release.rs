@@ -1,0 +1,88 @@
+//! Frees the space of large removed files in steps, on a thread. On a disk with discards, removing
+//! 200 MB at once delays the next fsync of the log by 130 ms.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::Duration;
+
+const LARGE_FILE_BYTES: u64 = 16 << 20;
+const STEP_BYTES: u64 = 8 << 20;
+const STEP_PAUSE: Duration = Duration::from_millis(50);
+/// Each queued file holds a descriptor.
+const MAX_QUEUED_FILES: usize = 4;
+
+/// The files that are queued or being freed.
+static PENDING: AtomicUsize = AtomicUsize::new(0);
+static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
+    let (queue, files) = sync_channel(MAX_QUEUED_FILES);
+    // Without the thread, the queue refuses every file.
+    let _ = std::thread::Builder::new().name("Release".to_owned()).spawn(move || {
+        for file in files {
+            free_in_steps(file);
+            PENDING.fetch_sub(1, Ordering::Relaxed);
+        }
+    });
+    queue
+});
+
+/// Returns whether the next large file that is removed might be freed at once. A caller with many
+/// files can wait until this is false.
+pub fn is_release_queue_full() -> bool {
+    PENDING.load(Ordering::Relaxed) >= MAX_QUEUED_FILES
+}
+
+/// Closes a file whose name was removed.
+pub(super) fn release(file: File) {
+    let is_unlinked = file.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
+    // A backup or a catch-up may still read the file.
+    if is_unlinked
+        && allocated_bytes(&file) >= LARGE_FILE_BYTES
+        && oxkeeper_kernel::is_open_here_only(&file)
+    {
+        PENDING.fetch_add(1, Ordering::Relaxed);
+        if QUEUE.try_send(file).is_err() {
+            PENDING.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The length would not do: most of a padded log is a hole.
+fn allocated_bytes(file: &File) -> u64 {
+    file.metadata().map_or(0, |metadata| (metadata.blocks() * 512).min(metadata.len()))
+}
+
+fn free_in_steps(file: File) {
+    let mut left = allocated_bytes(&file);
+    while left > STEP_BYTES {
+        left -= STEP_BYTES;
+        if file.set_len(left).and_then(|()| file.sync_data()).is_err() {
+            return;
+        }
+        std::thread::sleep(STEP_PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::fs::{FallocateFlags, fallocate};
+
+    #[test]
+    fn removed_files_hold_few_descriptors() {
+        for _ in 0..20 {
+            let padded = tempfile::tempfile().unwrap();
+            padded.set_len(64 << 20).unwrap();
+            release(padded);
+        }
+        assert_eq!(PENDING.load(Ordering::Relaxed), 0, "a hole needs no steps");
+        for _ in 0..20 {
+            let large = tempfile::tempfile().unwrap();
+            fallocate(&large, FallocateFlags::empty(), 0, LARGE_FILE_BYTES).unwrap();
+            release(large);
+            assert!(PENDING.load(Ordering::Relaxed) <= MAX_QUEUED_FILES + 1);
+        }
+    }
+}

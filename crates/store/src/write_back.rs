@@ -1,0 +1,80 @@
+//! Moves bulk data from the page cache to the disk while a file is written from front to back.
+//!
+//! Left alone, the kernel would write hundreds of megabytes in one burst, and the next fsync of the
+//! transaction log would wait for all of them. An fsync after each piece would prevent that, at the
+//! price of a journal commit and a cache flush each. Write-back needs neither.
+
+use crate::disk::DiskFile;
+use std::io;
+use std::time::{Duration, Instant};
+
+const MIN_PIECE_BYTES: u64 = 256 << 10;
+const MAX_PIECE_BYTES: u64 = 2 << 20;
+/// The throughput of a basic cloud volume: 125 MB/s.
+const BYTES_PER_MICROSECOND: u64 = 125;
+const FULL_SPEED_PIECE_BYTES: u64 = 8 << 20;
+
+/// How much of the disk bulk I/O may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// Clients are writing. One small piece is in flight at a time.
+    Background,
+    /// No client waits for the log. The disk writes one large piece while the next is produced.
+    FullSpeed,
+}
+
+impl Pace {
+    /// Bounds the dirty pages where write-back has no effect, as on macOS.
+    fn fsync_interval_bytes(self) -> u64 {
+        match self {
+            Self::Background => 8 << 20,
+            Self::FullSpeed => 128 << 20,
+        }
+    }
+}
+
+/// The write-back state of one file.
+pub(crate) struct WriteBack {
+    /// The offsets up to which write-back has started, has completed, and was followed by an fsync.
+    started: u64,
+    completed: u64,
+    synced: u64,
+    /// The shortest wait for a background piece, which estimates the latency of the disk.
+    latency: Option<Duration>,
+}
+
+impl WriteBack {
+    pub fn starting_at(offset: u64) -> Self {
+        Self { started: offset, completed: offset, synced: offset, latency: None }
+    }
+
+    /// Notes that the file is written up to `end`. An error is as serious as a failed fsync.
+    pub fn advance(&mut self, file: &dyn DiskFile, end: u64, pace: Pace) -> io::Result<()> {
+        if end - self.synced >= pace.fsync_interval_bytes() {
+            file.sync_data()?;
+            (self.started, self.completed, self.synced) = (end, end, end);
+        }
+        match pace {
+            Pace::Background if end - self.completed >= self.piece_bytes() => {
+                let begun = Instant::now();
+                file.write_back(self.completed..end, true)?;
+                self.latency = Some(begun.elapsed().min(self.latency.unwrap_or(Duration::MAX)));
+                (self.started, self.completed) = (end, end);
+            }
+            Pace::FullSpeed if end - self.started >= FULL_SPEED_PIECE_BYTES => {
+                file.write_back(self.started..end, false)?;
+                file.write_back(self.completed..self.started, true)?;
+                (self.started, self.completed) = (end, self.started);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The transfer of a piece takes about as long as the disk's latency. It then at most doubles
+    /// an fsync of the log, and a slow disk does not spend all its time on latency.
+    fn piece_bytes(&self) -> u64 {
+        let micros = self.latency.unwrap_or_default().as_micros() as u64;
+        (micros * BYTES_PER_MICROSECOND).clamp(MIN_PIECE_BYTES, MAX_PIECE_BYTES)
+    }
+}
