@@ -778,7 +778,7 @@ mod tests {
         fs::create_dir_all(&directory).unwrap();
         for zxid in zxids {
             let mut tree = Tree::new(TreeOptions::default());
-            let mut view = tree.begin_view().unwrap();
+            let mut view = tree.begin_view();
             let mut writer = SnapshotWriter::create(
                 &RealDisk::shared(),
                 &directory,

@@ -621,7 +621,7 @@ fn write_snapshot(
     directory: &Path,
 ) -> Result<PathBuf, Failure> {
     let failed = |error: std::io::Error| Failure::of_file(directory, &error);
-    let mut view = restored.tree.begin_view().expect("a restored tree has no other view");
+    let mut view = restored.tree.begin_view();
     let digest = restored.tree.digest();
     let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None)
         .map_err(failed)?;

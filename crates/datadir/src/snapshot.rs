@@ -330,7 +330,7 @@ mod tests {
     fn snapshot_with(digest: SnapshotDigest) -> Verdict {
         let directory = tempfile::tempdir().unwrap();
         let mut tree = Tree::new(TreeOptions::default());
-        let mut view = tree.begin_view().unwrap();
+        let mut view = tree.begin_view();
         let mut writer = SnapshotWriter::create(
             &RealDisk::shared(),
             directory.path(),

@@ -95,7 +95,7 @@ impl Server {
 
     fn snapshot(&mut self) {
         let zxid = self.tree.last_zxid();
-        let mut view = self.tree.begin_view().unwrap();
+        let mut view = self.tree.begin_view();
         let mut writer = self.store.snapshot_writer(zxid, Compression::None).unwrap();
         let mut bytes = Vec::new();
         while !view.next_chunk(&self.tree, &mut bytes, 1 << 20) {}
@@ -469,7 +469,7 @@ fn compressed_snapshots_are_detected_by_content() {
         let mut server = Server::start(&data, 0);
         server.create(9);
         let mut writer = server.store.snapshot_writer(Zxid(9), compression).unwrap();
-        let mut view = server.tree.begin_view().unwrap();
+        let mut view = server.tree.begin_view();
         let mut bytes = Vec::new();
         while !view.next_chunk(&server.tree, &mut bytes, 1 << 20) {}
         writer.write_all(&bytes).unwrap();

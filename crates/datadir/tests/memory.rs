@@ -54,7 +54,7 @@ fn within<T>(what: &str, run: impl FnOnce() -> T) -> T {
 fn write_history(directory: &Path) {
     fs::create_dir_all(directory).unwrap();
     let mut tree = Tree::new(TreeOptions::default());
-    let (mut view, mut bytes) = (tree.begin_view().unwrap(), Vec::new());
+    let (mut view, mut bytes) = (tree.begin_view(), Vec::new());
     while !view.next_chunk(&tree, &mut bytes, 1 << 20) {}
     let mut writer =
         SnapshotWriter::create(&RealDisk::shared(), directory, Zxid::ZERO, Compression::None)

@@ -120,16 +120,14 @@ fn replay_until(
 /// Writes a snapshot of the whole tree in one go.
 ///
 /// # Errors
-/// When it cannot be written, or another snapshot of the tree is being written.
+/// When it cannot be written.
 pub fn write_whole(
     tree: &mut Tree,
     mut writer: SnapshotWriter,
     end: SnapshotEnd,
 ) -> io::Result<SnapshotFile> {
     const CHUNK_BYTES: usize = 1 << 20;
-    let mut view = tree
-        .begin_view()
-        .map_err(|_| io::Error::other("the tree is being read for another snapshot"))?;
+    let mut view = tree.begin_view();
     let mut chunk = Vec::new();
     loop {
         chunk.clear();

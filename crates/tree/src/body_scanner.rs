@@ -189,7 +189,7 @@ mod tests {
 
     fn body() -> Vec<u8> {
         let mut tree = Tree::new(TreeOptions::default());
-        let mut view = tree.begin_view().expect("the first view");
+        let mut view = tree.begin_view();
         let mut bytes = Vec::new();
         while !view.next_chunk(&tree, &mut bytes, 1 << 16) {}
         tree.end_view(view);

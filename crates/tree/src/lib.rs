@@ -45,4 +45,4 @@ pub use quota::{QuotaStatus, StatsTrack};
 pub use reports::EphemeralCursor;
 pub use shrinking::Shrinking;
 pub use tree::{Node, Tree, TreeOptions};
-pub use view::{KeptAside, View, ViewInUse};
+pub use view::{KeptAside, View};

@@ -91,7 +91,7 @@ pub struct Tree {
     /// See [`Tree::expect_digest_at`].
     pub(crate) fuzzy_until: Option<(Zxid, Option<u64>)>,
     pub(crate) quotas: QuotaRoots,
-    pub(crate) view: Option<ActiveView>,
+    pub(crate) views: Vec<ActiveView>,
     /// Number of this tree, which no other has.
     pub(crate) number: u64,
     /// See [`near::next_era`].
@@ -151,7 +151,7 @@ impl Tree {
             history: VecDeque::new(),
             fuzzy_until: None,
             quotas: QuotaRoots::default(),
-            view: None,
+            views: Vec::new(),
             number,
             era: number,
             near: Near::default(),
@@ -254,7 +254,7 @@ impl Tree {
 
     /// Returns whether a view is being read, for which the tree saves what changes.
     pub fn has_view(&self) -> bool {
-        self.view.is_some()
+        !self.views.is_empty()
     }
 
     /// Returns the number of nodes. As in Java, the root counts twice.

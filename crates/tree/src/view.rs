@@ -3,26 +3,16 @@
 //! A view scans the slots of the tree, parents before their children. Before a transaction changes
 //! a slot that the scan has not reached, the old bytes are saved and written later (copy on write).
 //! No step under the tree's lock takes longer than to write or save these bytes.
+//!
+//! Views are independent of each other, so a slow reader delays no other snapshot.
 
 use crate::tree::{ROOT, Tree};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Record as _, Write as _, Zxid, acl};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32, Ordering};
-
-/// There is a view already, and a tree has only one at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ViewInUse;
-
-impl fmt::Display for ViewInUse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a snapshot is being written already")
-    }
-}
-
-impl std::error::Error for ViewInUse {}
 
 /// Sections of the body, in order.
 const SESSIONS: u8 = 0;
@@ -33,6 +23,8 @@ const DONE: u8 = 3;
 /// The tree's part of a view: the progress of the scan, and the saved bytes.
 #[derive(Debug)]
 pub(crate) struct ActiveView {
+    /// Shared with the [`View`]. Unlike a number, it matches no view of another tree.
+    identity: Arc<()>,
     section: AtomicU8,
     /// Sessions up to this id are written.
     session: AtomicI64,
@@ -59,6 +51,8 @@ const FREED_AT_ONCE: usize = 4;
 /// the more there are.
 #[derive(Debug, Default)]
 struct Before {
+    /// The length of all records that were inserted.
+    bytes: usize,
     parts: Vec<HashMap<u32, Box<[u8]>>>,
     /// Parts below this one are written and removed.
     removed: usize,
@@ -76,6 +70,7 @@ impl Before {
         if part >= self.parts.len() {
             self.parts.resize_with(part + 1, HashMap::default);
         }
+        self.bytes += record.len();
         self.parts[part].insert(slot, record);
     }
 
@@ -103,6 +98,7 @@ pub struct KeptAside {
 /// The reader's part of a view.
 #[derive(Debug)]
 pub struct View {
+    identity: Arc<()>,
     zxid: Zxid,
     digest: u64,
     has_begun: bool,
@@ -126,12 +122,21 @@ impl View {
         self.digest
     }
 
+    /// Returns how many bytes the tree has saved for this view so far; `None` for another tree.
+    pub fn saved_bytes(&self, tree: &Tree) -> Option<usize> {
+        self.index_in(tree).map(|index| tree.views[index].before.bytes)
+    }
+
+    fn index_in(&self, tree: &Tree) -> Option<usize> {
+        tree.views.iter().position(|active| Arc::ptr_eq(&active.identity, &self.identity))
+    }
+
     /// Appends the next bytes of the body to `out`: `max_bytes`, and the rest of the last record.
     /// It appends fewer, or none, where many slots are vacant. Returns true at the end of the body.
     ///
     /// `tree` must be the tree of this view. A read lock during each call is enough.
     pub fn next_chunk(&mut self, tree: &Tree, out: &mut Vec<u8>, max_bytes: usize) -> bool {
-        let active = tree.view.as_ref().expect("the view has not been ended");
+        let active = &tree.views[self.index_in(tree).expect("the view belongs to this tree")];
         let end = out.len().saturating_add(max_bytes);
         if !self.has_begun {
             self.has_begun = true;
@@ -250,15 +255,11 @@ impl ActiveView {
 
 impl Tree {
     /// Begins a view of the present state, in constant time.
-    ///
-    /// # Errors
-    /// There is a view already.
-    pub fn begin_view(&mut self) -> Result<View, ViewInUse> {
-        if self.view.is_some() {
-            return Err(ViewInUse);
-        }
+    pub fn begin_view(&mut self) -> View {
+        let identity = Arc::new(());
         let acl_count = self.acls.known_count();
-        self.view = Some(ActiveView {
+        self.views.push(ActiveView {
+            identity: identity.clone(),
             section: AtomicU8::new(SESSIONS),
             session: AtomicI64::new(i64::MIN),
             acl: AtomicU32::new(0),
@@ -270,31 +271,34 @@ impl Tree {
             sessions_before: BTreeMap::new(),
             before: Before::default(),
         });
-        Ok(View {
+        View {
+            identity,
             zxid: self.last_zxid,
             digest: self.digest,
             has_begun: false,
             paths: vec![(u32::MAX, String::new()); PATHS],
-        })
+        }
     }
 
     /// Ends the view, complete or not, and returns the bytes that it has saved.
     pub fn end_view(&mut self, view: View) -> KeptAside {
-        drop(view);
-        self.acls.thaw();
-        KeptAside { _view: self.view.take() }
+        let active = view.index_in(self).map(|index| self.views.swap_remove(index));
+        if self.views.is_empty() {
+            self.acls.thaw();
+        }
+        KeptAside { _view: active }
     }
 
     /// Saves a slot for the view. Call this before a change of its node, and before a new node.
     #[inline]
     pub(crate) fn preserve(&mut self, slot: u32) {
-        if self.view.is_some() {
-            self.keep_aside(slot);
+        for index in 0..self.views.len() {
+            self.keep_aside(index, slot);
         }
     }
 
-    fn keep_aside(&mut self, slot: u32) {
-        let Some(view) = &mut self.view else { return };
+    fn keep_aside(&mut self, index: usize, slot: u32) {
+        let view = &mut self.views[index];
         let written = *view.slot.get_mut();
         view.before.free(written);
         if slot < written || slot >= view.slots_end || view.before.get(slot).is_some() {
@@ -307,16 +311,16 @@ impl Tree {
             bytes.ustring(Some(&path));
             write_rest(self, slot, &mut bytes);
         }
-        let view = self.view.as_mut().expect("there is a view, as checked above");
-        view.before.insert(slot, bytes.into_boxed_slice());
+        self.views[index].before.insert(slot, bytes.into_boxed_slice());
     }
 
     /// Saves a session for the view. Call this before each change of it.
     pub(crate) fn preserve_session(&mut self, id: i64) {
-        let Some(view) = &mut self.view else { return };
-        let written = view.session.load(Ordering::Relaxed);
-        if *view.section.get_mut() == SESSIONS && (id > written || written == i64::MIN) {
-            view.sessions_before.entry(id).or_insert_with(|| self.sessions.get(&id).copied());
+        for view in &mut self.views {
+            let written = view.session.load(Ordering::Relaxed);
+            if *view.section.get_mut() == SESSIONS && (id > written || written == i64::MIN) {
+                view.sessions_before.entry(id).or_insert_with(|| self.sessions.get(&id).copied());
+            }
         }
     }
 }

@@ -471,7 +471,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
     let mut r = Rng::with_seed(seed);
     let mut model = Model::new();
     let mut tree = Tree::new(OPTIONS);
-    let mut view: Option<(View, Vec<u8>, (Model, i64))> = None;
+    let mut overlapping = [None, None];
     let (mut views, mut shrinking) = (0, Shrinking::FIRST);
     for step in 1..=steps {
         let header = TxnHeader {
@@ -510,14 +510,10 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
         if step % 97 == 0 {
             model.compare(&tree);
         }
-        match &mut view {
+        let view = &mut overlapping[step as usize % 2];
+        match view {
             None if r.u64(..20) == 0 => {
-                view = Some((
-                    tree.begin_view().unwrap(),
-                    Vec::new(),
-                    (model.clone(), i64::from(step)),
-                ));
-                assert!(tree.begin_view().is_err());
+                *view = Some((tree.begin_view(), Vec::new(), (model.clone(), i64::from(step))));
             }
             None => {}
             Some((it, body, _)) => {
@@ -532,7 +528,7 @@ fn run(seed: u64, steps: u32, some_txn: fn(&mut Rng, &Model, bool) -> Txn<'stati
         }
     }
     assert!(views > 5, "{views} views");
-    if let Some((it, body, at)) = view {
+    for (it, body, at) in overlapping.into_iter().flatten() {
         finish(it, &mut tree, body, &at);
     }
     model.compare(&tree);

@@ -53,7 +53,7 @@ fn text<'a>(tree: &'a Tree, path: &str) -> &'a str {
 
 fn body(tree: &mut Tree) -> Vec<u8> {
     let mut out = Vec::new();
-    let mut view = tree.begin_view().unwrap();
+    let mut view = tree.begin_view();
     while !view.next_chunk(tree, &mut out, 50) {}
     tree.end_view(view);
     out
@@ -657,7 +657,7 @@ fn the_config_node_is_set_without_a_transaction_and_added_to_old_snapshots() {
 
 /// Returns the outliers, which a tree from a snapshot of this one must have, too.
 fn outliers(tree: &mut Tree, measure: Measure) -> Vec<(String, u64)> {
-    let (mut view, mut body) = (tree.begin_view().unwrap(), Vec::new());
+    let (mut view, mut body) = (tree.begin_view(), Vec::new());
     assert!(view.next_chunk(tree, &mut body, usize::MAX));
     drop(tree.end_view(view));
     let loaded = snapshot::load(&mut &*body, tree.options()).unwrap();

@@ -36,7 +36,7 @@ fn create(tree: &mut Tree, number: usize) {
 }
 
 fn reloaded(tree: &mut Tree) -> Tree {
-    let (mut body, mut view) = (Vec::new(), tree.begin_view().unwrap());
+    let (mut body, mut view) = (Vec::new(), tree.begin_view());
     while !view.next_chunk(tree, &mut body, 1 << 20) {}
     tree.end_view(view);
     snapshot::load(&mut &*body, TreeOptions::default()).unwrap()

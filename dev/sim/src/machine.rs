@@ -227,7 +227,7 @@ impl Snapshotting {
     /// Begins a snapshot of the tree.
     pub fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
         let (zxid, digest) = (tree.last_zxid(), tree.digest());
-        let view = tree.begin_view().expect("one at a time");
+        let view = tree.begin_view();
         let compression =
             [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];
         Self { view, zxid, digest, writer: store.snapshot_writer(zxid, compression).ok() }

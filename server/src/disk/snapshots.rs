@@ -54,7 +54,7 @@ impl Job {
     fn begin(dispatcher: &Dispatcher, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
         let mut tree = dispatcher.tree_for_writing();
         let digest = tree.digest();
-        let view = tree.begin_view().expect("one snapshot at a time");
+        let view = tree.begin_view();
         Self { view, zxid: tree.last_zxid(), digest, done }
     }
 }
