@@ -16,7 +16,7 @@ use oxkeeper_compat_tests::connection::{Connect, Connection, ReceiveError};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, POLL, Plan, Site, Synchronisation, ours, run_cases,
 };
-use oxkeeper_compat_tests::load::{connect, header};
+use oxkeeper_compat_tests::load::{ReadSession, connect, header};
 use oxkeeper_compat_tests::subject::{
     Subject, TemporaryDirectory, four_letter, free_port, workspace,
 };
@@ -30,6 +30,20 @@ use serde_json::Value;
 /// Returns the AdminServer's response to a command, or null.
 fn page(ensemble: &Ensemble, index: usize, command: &str) -> Value {
     serde_json::from_str(&ensemble.admin(index, command)).unwrap_or_default()
+}
+
+/// Compiles a file of `compat-tests/c` for `LD_PRELOAD`, and returns the library's path.
+fn compile_library(directory: &Path, name: &str) -> String {
+    let library = directory.join(format!("{name}.so"));
+    let compiled = Command::new("gcc")
+        .args(["-shared", "-fPIC", "-o"])
+        .arg(&library)
+        .arg(workspace().join(format!("compat-tests/c/{name}.c")))
+        .arg("-ldl")
+        .status()
+        .expect("gcc runs");
+    assert!(compiled.success());
+    library.display().to_string()
 }
 
 // --- leaderServes ---
@@ -471,16 +485,8 @@ fn a_leader_is_reached_behind_a_silent_address() {
 #[test]
 fn a_moved_member_is_found_with_a_slow_name_server() {
     let directory = TemporaryDirectory::new();
-    let (library, names) = (directory.path.join("late_names.so"), directory.path.join("names"));
-    let source = workspace().join("compat-tests/c/late_names.c");
-    let compiled = Command::new("gcc")
-        .args(["-shared", "-fPIC", "-o"])
-        .arg(&library)
-        .arg(source)
-        .arg("-ldl")
-        .status()
-        .expect("gcc runs");
-    assert!(compiled.success());
+    let (library, names) =
+        (compile_library(&directory.path, "late_names"), directory.path.join("names"));
     let (site, earlier) = (Site::loopback(3), Site::loopback(1).hosts[0]);
     let _silent = [2888, 3888].map(|port| silent_port(earlier, port));
     fs::write(&names, format!("moved.test {earlier}\n")).expect("writable");
@@ -493,7 +499,7 @@ fn a_moved_member_is_found_with_a_slow_name_server() {
     }
     let text = |path: &Path| path.display().to_string();
     plan.options.environment =
-        vec![("LD_PRELOAD".to_owned(), text(&library)), ("LATE_NAMES".to_owned(), text(&names))];
+        vec![("LD_PRELOAD".to_owned(), library), ("LATE_NAMES".to_owned(), text(&names))];
     let mut ensemble = Ensemble::at("moved", &plan, site);
     [0, 1].iter().for_each(|index| ensemble.spawn(*index));
     assert_eq!(ensemble.wait_for_leader_among(&[0, 1]), 1, "the higher number wins");
@@ -503,6 +509,35 @@ fn a_moved_member_is_found_with_a_slow_name_server() {
     assert_eq!(ensemble.wait_for_leader_among(&[0, 2]), 2, "the higher number wins");
     ensemble.start(1);
     ensemble.assert_same_everywhere();
+}
+
+// --- initLimit ---
+
+/// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3 s.
+#[test]
+#[ignore = "waits for cargo xtask soak: outlasts initLimit"]
+fn a_catch_up_that_advances_outlasts_init_limit() {
+    let directory = TemporaryDirectory::new();
+    let mut plan = Plan { init_limit: 6, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
+    plan.options.environment =
+        vec![("LD_PRELOAD".to_owned(), compile_library(&directory.path, "slow_load"))];
+    let mut ensemble = Ensemble::new("slow load", &plan);
+    ensemble.start_led_by(2);
+    ensemble.kill(0);
+    let mut session = ReadSession::open(ensemble.address(2));
+    for number in 0..44 {
+        let create = request::create(&format!("/n{number}"), &"x".repeat(500_000));
+        assert_eq!(session.ask(&[create])[0].0, 0);
+    }
+    ensemble.kill(2);
+    let positions = ensemble.log_positions();
+    ensemble.start(0);
+    assert_eq!(ensemble.synchronisation(1, 0, &positions), Synchronisation::Snap);
+    for index in [0, 1] {
+        let log = ensemble.log_since(index, &positions);
+        assert!(!log.contains(" in time") && !log.contains("Snapshotting"), "{log}");
+    }
+    ensemble.assert_same_among(&[0, 1]);
 }
 
 // --- The end of an epoch ---

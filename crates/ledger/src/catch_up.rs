@@ -1,11 +1,11 @@
-//! Sends a learner what it lacks from the leader's files. These are the transactions behind its
-//! last one if the log reaches back so far and is not too long, otherwise a snapshot and the log
-//! behind it; then the transactions from the leader's memory. If the files cannot serve, a new
-//! snapshot is taken.
+//! Sends a learner what it lacks: the transactions after its last one if the log reaches back so
+//! far and is not too long, otherwise a snapshot of the running tree; then the transactions from
+//! the leader's memory. If the tree is unavailable, a snapshot file and its log are sent instead.
 //!
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
 
 use crate::receive::SIGNATURE;
+use crate::stream::SnapshotStream;
 use log::{info, warn};
 use oxkeeper_proto::jute::Write as _;
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
@@ -67,9 +67,9 @@ impl From<io::Error> for SyncError {
     }
 }
 
-/// Writes a snapshot of the running tree that reaches this zxid, or finds one that was just
-/// written. Fails while the tree may hold transactions that are not committed.
-pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<()>;
+/// Begins a snapshot of the running tree that reaches this zxid. Fails while the tree may hold
+/// transactions that are not committed.
+pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<SnapshotStream>;
 
 /// The limits and resources of a catch-up.
 #[derive(Default)]
@@ -80,7 +80,7 @@ pub struct Means<'a> {
     /// Whether to return [`SyncError::TooEarly`] if the log ends too early, in place of taking a
     /// snapshot.
     pub waits_for_log: bool,
-    /// Takes a snapshot if the files cannot serve. The learner may then get more than the job asks
+    /// Takes a snapshot if the log cannot serve. The learner may then get more than the job asks
     /// for, see [`Served::last`].
     pub take: Option<TakeSnapshot<'a>>,
 }
@@ -148,18 +148,6 @@ impl Outflow<'_> {
 ///
 /// # Errors
 /// When the files or the link fail. The learner must connect again.
-pub fn synchronise(
-    store: &Mutex<Store>,
-    job: &SyncJob,
-    send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
-) -> Result<SyncPlan, SyncError> {
-    synchronise_within(store, job, Means::default(), send).map(|served| served.plan)
-}
-
-/// Does the same as [`synchronise`], within these means.
-///
-/// # Errors
-/// Those of [`synchronise`].
 pub fn synchronise_within(
     store: &Mutex<Store>,
     job: &SyncJob,
@@ -192,11 +180,7 @@ pub fn synchronise_within(
                     job.peer_last
                 );
             }
-            let base = find_snapshot(store, job, means)?;
-            out.last = base.zxid;
-            let replay = base.log;
-            send_snapshot(base.zxid, base.reader, job, &mut out)?;
-            (SyncPlan::Snap, replay)
+            (SyncPlan::Snap, send_snapshot(store, job, means.take, &mut out)?)
         }
     };
     if let Some(replay) = replay {
@@ -292,66 +276,57 @@ fn reaches(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError
     Ok(from >= job.files_through || replay.contains(job.files_through))
 }
 
-/// A snapshot, and the log between it and the transactions in memory.
+/// Sends SNAP with its body. Returns the log between it and the transactions in memory, if any.
+fn send_snapshot(
+    store: &Mutex<Store>,
+    job: &SyncJob,
+    take: Option<TakeSnapshot<'_>>,
+    out: &mut Outflow<'_>,
+) -> Result<Option<Replay>, SyncError> {
+    let stream = take.and_then(|take| {
+        take(job.files_through)
+            .inspect_err(|error| info!("Cannot stream the tree to a learner: {error}"))
+            .ok()
+    });
+    let log = if let Some(SnapshotStream { zxid, chunks }) = stream {
+        announce_snapshot(zxid, job, out)?;
+        for chunk in chunks {
+            (out.send)(&chunk?).map_err(SyncError::Link)?;
+        }
+        None
+    } else {
+        let Base { zxid, reader, log } = open_snapshot(&lock(store), job)?;
+        announce_snapshot(zxid, job, out)?;
+        send_file(zxid, reader, out)?;
+        log
+    };
+    (out.send)(SIGNATURE).map_err(SyncError::Link)?;
+    Ok(log)
+}
+
+fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut Outflow<'_>) -> Result<(), SyncError> {
+    info!("Sending the snapshot {zxid} to a learner whose history ends with {}", job.peer_last);
+    out.last = zxid;
+    out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
+    out.flush()
+}
+
+/// A snapshot file, and the log between it and the transactions in memory.
 struct Base {
     zxid: Zxid,
     reader: SnapshotReader,
     log: Option<Replay>,
 }
 
-/// Opens the newest usable snapshot, or takes one. Usable are only those that this process has
-/// written or started with, since other files may belong to another history.
-fn find_snapshot(store: &Mutex<Store>, job: &SyncJob, means: Means<'_>) -> Result<Base, SyncError> {
-    let Some(take) = means.take else {
-        let base = open_snapshot(store, job, false)?;
-        return match base.zxid > job.through {
-            true => Err(SyncError::Files(format!(
-                "the snapshot {} is ahead of what is committed, {}",
-                base.zxid, job.through
-            ))),
-            false => Ok(base),
-        };
-    };
-    let reason = match open_snapshot(store, job, true) {
-        Ok(base) => return Ok(base),
-        Err(SyncError::TooEarly(reason)) if means.waits_for_log => {
-            return Err(SyncError::TooEarly(reason));
-        }
-        Err(reason) => reason,
-    };
-    match take(job.files_through) {
-        Ok(()) => {
-            info!("A new snapshot was taken for a learner: {reason}");
-            open_snapshot(store, job, true)
-        }
-        // Fall back to any snapshot on disk, however long the log after it is.
-        Err(error) => {
-            let failed = |_| {
-                SyncError::Files(format!("{reason}; and no new snapshot could be taken: {error}"))
-            };
-            open_snapshot(store, job, false).map_err(failed)
-        }
-    }
-}
-
-fn open_snapshot(store: &Mutex<Store>, job: &SyncJob, only_short: bool) -> Result<Base, SyncError> {
-    let store = lock(store);
-    let newest = match store.newest_own_snapshot()? {
-        None if !only_short => store.newest_snapshot()?,
-        own => own,
-    };
-    let (zxid, reader) =
-        newest.ok_or_else(|| SyncError::Files("there is no snapshot".to_owned()))?;
+/// Opens the newest snapshot that this process has written or started with. Other files may belong
+/// to another history.
+fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
+    let (zxid, reader) = store
+        .newest_own_snapshot()?
+        .filter(|(zxid, _)| *zxid <= job.through)
+        .ok_or_else(|| SyncError::Files("there is no snapshot of committed state".to_owned()))?;
     if zxid >= job.files_through {
         return Ok(Base { zxid, reader, log: None });
-    }
-    let most = LONGEST_LOG_BYTES.max(store.newest_snapshot_bytes()?);
-    let too_long = |bytes: u64| {
-        SyncError::Files(format!("about {bytes} bytes of log follow the snapshot {zxid}"))
-    };
-    let about = store.log_bytes_from(zxid)?;
-    if only_short && about > most + SPARE_BYTES {
-        return Err(too_long(about));
     }
     let log = store.read_log(zxid)?;
     if !reaches(zxid, &log, job)? {
@@ -360,21 +335,14 @@ fn open_snapshot(store: &Mutex<Store>, job: &SyncJob, only_short: bool) -> Resul
             job.files_through
         )));
     }
-    if only_short && log.bytes() > most {
-        return Err(too_long(log.bytes()));
-    }
     Ok(Base { zxid, reader, log: Some(log) })
 }
 
-fn send_snapshot(
+fn send_file(
     zxid: Zxid,
     mut reader: SnapshotReader,
-    job: &SyncJob,
     out: &mut Outflow<'_>,
 ) -> Result<(), SyncError> {
-    info!("Sending the snapshot {zxid} to a learner whose history ends with {}", job.peer_last);
-    out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
-    out.flush()?;
     let mut scanner = BodyScanner::default();
     loop {
         let piece = reader.fill_buf()?;
@@ -394,7 +362,7 @@ fn send_snapshot(
     // The body is sent already. If the file is damaged, the link is closed and the learner drops
     // it.
     reader.finish()?;
-    (out.send)(SIGNATURE).map_err(SyncError::Link)
+    Ok(())
 }
 
 fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {

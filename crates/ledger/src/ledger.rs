@@ -315,11 +315,13 @@ impl Ledger {
     /// Makes a leader's snapshot durable and loads its tree.
     fn load_received(&self, received: Received) -> io::Result<Tree> {
         let zxid = received.zxid;
-        received.writer.finish(SnapshotEnd::default())?;
+        received.writer.finish_unverified()?;
         let mut reader = self.store().staged_snapshot(zxid)?;
-        let tree = crate::load(&mut reader, self.options.tree);
+        let tree =
+            crate::load::load_reporting(&mut reader, self.options.tree, &received.on_progress);
         let mut tree =
             tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
+        reader.finish()?;
         tree.set_last_zxid(zxid);
         // A Java leader's snapshot is fuzzy: it is written while transactions are applied. Digests
         // can be compared again when the catch-up is complete (`Stepped::Adopted`).

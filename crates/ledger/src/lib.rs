@@ -1,5 +1,5 @@
 //! Connects the files of a server with its tree. [`Ledger`] owns a member's files and carries out
-//! the core's disk steps, [`synchronise`] sends a learner what it lacks from them,
+//! the core's disk steps, [`synchronise_within`] sends a learner what it lacks,
 //! [`SnapshotReceiver`] takes a leader's snapshot, and [`last_seen`] reads the ensemble's
 //! configuration from the history.
 //!
@@ -18,10 +18,9 @@ mod reader;
 mod receive;
 mod replay;
 mod standing;
+mod stream;
 
-pub use catch_up::{
-    LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise, synchronise_within,
-};
+pub use catch_up::{LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise_within};
 pub use ledger::{Ledger, LedgerError, LedgerOptions, Stepped, load_tree};
 pub use load::load;
 pub use members::{last_seen, show_members};
@@ -30,3 +29,4 @@ pub use reader::{Arrival, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
 pub use replay::{Reached, Stop, place, replay, replay_to, write_whole};
 pub use standing::claims;
+pub use stream::{SharedTree, SnapshotStream};

@@ -15,9 +15,23 @@ const ANNOUNCEMENTS: usize = 16;
 /// # Errors
 /// The file cannot be read, or its body is damaged.
 pub fn load(reader: &mut SnapshotReader, options: TreeOptions) -> Result<Tree, LoadError> {
+    load_reporting(reader, options, &|| {})
+}
+
+/// Does the same as [`load`], and calls `on_progress` for each piece.
+pub(crate) fn load_reporting(
+    reader: &mut SnapshotReader,
+    options: TreeOptions,
+    on_progress: &dyn Fn(),
+) -> Result<Tree, LoadError> {
     let (mut decoder, mut builder) = (Decoder::new(options, provider()), Builder::new(options));
-    reader
-        .in_pieces(|reader, piece| decoder.next_piece(reader, piece), |piece| builder.add(piece))?;
+    reader.in_pieces(
+        |reader, piece| decoder.next_piece(reader, piece),
+        |piece| {
+            on_progress();
+            builder.add(piece)
+        },
+    )?;
     builder.finish(on_two_threads)
 }
 

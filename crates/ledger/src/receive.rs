@@ -15,7 +15,9 @@ pub(crate) const SIGNATURE: &[u8] = b"\0\0\0\x0aBenWasHere";
 pub struct Received {
     /// The zxid that the leader announced.
     pub zxid: Zxid,
-    pub(crate) writer: SnapshotWriter,
+    /// Called repeatedly while the snapshot is loaded.
+    pub on_progress: Box<dyn Fn() + Send>,
+    pub(crate) writer: Box<SnapshotWriter>,
 }
 
 impl fmt::Debug for Received {
@@ -80,6 +82,6 @@ impl SnapshotReceiver {
     pub fn finish(self) -> Received {
         assert_eq!(self.signed, Some(SIGNATURE.len()), "only a whole snapshot is finished");
         info!("The snapshot {} has come, {} bytes", self.zxid, self.bytes);
-        Received { zxid: self.zxid, writer: self.writer }
+        Received { zxid: self.zxid, on_progress: Box::new(|| {}), writer: Box::new(self.writer) }
     }
 }

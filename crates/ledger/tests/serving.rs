@@ -3,10 +3,10 @@
 //! tests take turns.
 
 use oxkeeper_ledger::{
-    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SnapshotReceiver, Stepped, Stop,
-    SyncError, open, replay_to, synchronise_within, write_whole,
+    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SharedTree, SnapshotReceiver,
+    SnapshotStream, Stepped, Stop, SyncError, open, replay_to, synchronise_within, write_whole,
 };
-use oxkeeper_proto::records::{CreateTxn, TxnHeader};
+use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Mark, Milestone, OpCode, Zxid};
 use oxkeeper_store::names::Compression;
@@ -106,8 +106,9 @@ impl Leader {
         let mut take = |through| {
             taken += 1;
             assert_eq!(through, self.last);
-            take(&mut self.store(), self.last.next());
-            Ok(())
+            let mut tree = Tree::new(TreeOptions::default());
+            tree.set_last_zxid(self.last.next());
+            Ok(SnapshotStream::buffered(&mut tree))
         };
         let means = Means { log_share, waits_for_log: false, take: Some(&mut take) };
         let served = synchronise_within(&self.store, &job, means, &mut |piece| {
@@ -139,8 +140,9 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
     let (served, sent, taken) = leader.serve(at(3), None);
     assert_eq!((served.unwrap(), taken), (snap(&leader), 1));
     assert!(sent < 10_000, "{sent} bytes for an empty tree");
-    let (served, _, taken) = leader.serve(Zxid::ZERO, None);
-    assert_eq!((served.unwrap(), taken), (snap(&leader), 0), "the next one finds it there");
+    let before = leader.disk.counts();
+    assert_eq!(leader.serve(Zxid::ZERO, None).0.unwrap(), snap(&leader));
+    assert_eq!(leader.disk.counts().writes, before.writes, "no file is written for it");
     // A short way stays the shorter one, and is found without a look at the whole log.
     let read_before = leader.disk.counts().read_bytes;
     let (served, sent, taken) = leader.serve(at(count - 10), None);
@@ -264,14 +266,20 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
             );
         }
     }
-    // A snapshot that this process does not know is no answer, with a healthy log either.
+    // A snapshot that this process does not know is no fallback for the tree.
     let leader = Leader::new(40, 100);
     leader.disk.put(
         &Path::new(DIRECTORY).join("snapshot.100000020"),
         b"ZKSN, and of somebody else\0\0\0\x01/",
     );
-    let (served, sent, taken) = leader.serve(Zxid::ZERO, None);
-    assert_eq!((served.unwrap(), taken), (Served { plan: SyncPlan::Snap, last: leader.last }, 0));
+    let (mut sent, mut take) = (0, |_| Err(std::io::Error::other("the tree lags")));
+    let means = Means { take: Some(&mut take), ..Means::default() };
+    let job = SyncJob { must_snap: true, ..job(Zxid::ZERO, leader.last) };
+    let served = synchronise_within(&leader.store, &job, means, &mut |piece| {
+        sent += piece.len();
+        Ok(())
+    });
+    assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
     assert!(sent > 40 * 100, "the log behind the leader's own snapshot");
 }
 
@@ -399,4 +407,70 @@ fn a_snapshot_of_another_history_is_not_started_from() {
             .expect("reads");
         assert_eq!((tree.digest(), tree.last_zxid()), (expected, at(20)), "as snapshot {zxid}");
     }
+}
+
+struct LockedTree(Mutex<Tree>);
+
+impl SharedTree for LockedTree {
+    fn with_tree<R>(&self, read: impl FnOnce(&Tree) -> R) -> R {
+        read(&self.0.lock().unwrap())
+    }
+
+    fn with_tree_mut<R>(&self, change: impl FnOnce(&mut Tree) -> R) -> R {
+        change(&mut self.0.lock().unwrap())
+    }
+}
+
+/// Returns a tree of 1 MB with the znodes `/n1` to `/n100`.
+fn locked_tree() -> Arc<LockedTree> {
+    let mut tree = Tree::new(TreeOptions::default());
+    for counter in 1..=100 {
+        created(&mut tree, at(counter), &[counter as u8; 10_000]);
+    }
+    Arc::new(LockedTree(Mutex::new(tree)))
+}
+
+fn body(chunks: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Vec<u8> {
+    chunks.flat_map(Result::unwrap).collect()
+}
+
+#[test]
+fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
+    let _turn = TURN.lock();
+    let (leader, tree) = (Leader::new(0, 0), locked_tree());
+    let begin = || SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000).chunks;
+    let files = || leader.disk.list(Path::new(DIRECTORY)).unwrap();
+    let (writes, files_before) = (leader.disk.counts().writes, files());
+    let mut slow = begin();
+    let mut sent = body(slow.by_ref().take(2));
+    let expected = body(begin());
+    assert_eq!(leader.disk.counts().writes, writes, "nothing is spilled within the bound");
+
+    for counter in 1..=100 {
+        let header = TxnHeader { zxid: at(100 + counter).0, ..TxnHeader::default() };
+        let txn = Txn::Delete(DeleteTxn { path: Some(format!("/n{counter}").into()) });
+        let logged = LoggedTxn { header, txn, digest: None };
+        tree.0.lock().unwrap().apply(&logged, &mut NoopSink);
+    }
+    sent.extend(body(slow.by_ref().take(2)));
+    assert!(sent.len() < expected.len() / 2 && !tree.with_tree(Tree::has_view));
+    assert_eq!(files(), files_before, "a crash would leave no file behind");
+    sent.extend(body(slow));
+    assert!(sent == expected);
+}
+
+#[test]
+fn a_stream_ends_with_its_learner_or_its_tree() {
+    let _turn = TURN.lock();
+    let (leader, tree) = (Leader::new(0, 0), locked_tree());
+    let begin = || SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000).chunks;
+    drop(begin());
+    assert!(!tree.with_tree(Tree::has_view));
+
+    let mut old = begin();
+    tree.with_tree_mut(|tree| *tree = Tree::new(TreeOptions::default()));
+    let mut new = begin();
+    assert!(old.next().unwrap().is_err());
+    drop(old);
+    assert!(new.next().unwrap().is_ok());
 }

@@ -13,7 +13,7 @@
 mod reader;
 mod writer;
 
-pub use reader::{SnapshotReader, read_back, verify, verify_resting};
+pub use reader::{SnapshotReader, read_back, verify};
 pub use writer::SnapshotWriter;
 
 use crate::disk::{DiskFile, DiskRef, OpenMode};

@@ -75,6 +75,9 @@ kinds! {
     PROBE = 1002,
     /// Leader to such a learner: the session in the data was resumed on another server.
     MOVED = 1003,
+    /// Leader to such a learner: report the progress of the following catch-up. Learner to leader:
+    /// it has advanced. The link turns this packet into [`crate::Input::Progress`].
+    PROGRESS = 1004,
 }
 
 impl fmt::Display for PacketKind {
@@ -232,7 +235,7 @@ pub struct LearnerInfo {
     pub past: Option<Past>,
     /// Whether the learner holds a lease if its leader grants one. It says so behind its history.
     pub takes_leases: bool,
-    /// Whether it understands PROBE and MOVED, as Oxkeeper does from 0.3.0 on.
+    /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
     pub takes_probes: bool,
 }
 

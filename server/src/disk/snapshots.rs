@@ -1,24 +1,21 @@
 //! Snapshots of the running server, one at a time: the tree is copied in small pieces, while
-//! requests go on. And the purge of old files.
+//! requests go on.
 
+use crate::disk::pacing::Pacer;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
 use crate::system::locks::unpoisoned;
-use log::{error, info, warn};
-use oxkeeper_java_text::{JavaDateTime, Zone};
+use log::{error, info};
 use oxkeeper_monitor::metrics::{Recorder, Summary};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::RealDisk;
-use oxkeeper_store::snapshot::{SnapshotFile, verify_resting};
+use oxkeeper_store::snapshot::SnapshotFile;
 use oxkeeper_tree::View;
-use std::cell::Cell;
-use std::collections::HashMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Bytes that are copied under one lock of the tree: some tens of microseconds.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -28,11 +25,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const WRITING_REST_PERCENT: [u32; 3] = [200, 100, 25];
 /// The same while the file is read back: disks prefer reads to the log's syncs.
 const READING_REST_PERCENT: [u32; 3] = [800, 400, 100];
-const LONGEST_REST: Duration = Duration::from_millis(50);
 /// Limit for the snapshot that is being written, when another one is requested.
 const TURN_LIMIT: Duration = Duration::from_secs(600);
-/// Limit for applying what is committed.
-const APPLY_LIMIT: Duration = Duration::from_secs(10);
 
 /// A written snapshot.
 pub type Taken = (Zxid, PathBuf);
@@ -48,9 +42,6 @@ pub struct Job {
 
 impl Job {
     /// Fixes the present state of the tree.
-    ///
-    /// # Panics
-    /// Another snapshot is being written: [`SnapshotState::is_running`] must have been set.
     fn begin(dispatcher: &Dispatcher, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
         let mut tree = dispatcher.tree_for_writing();
         let digest = tree.digest();
@@ -121,37 +112,6 @@ impl SnapshotRequests {
     pub fn take(&self, dispatcher: &Dispatcher) -> io::Result<Taken> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, || dispatcher.services.status.get().is_serving())
-    }
-
-    /// Writes a snapshot that reaches a committed zxid, unless this process has written one
-    /// already. Of several learners that need one, most find it written when their turn comes.
-    ///
-    /// # Errors
-    /// As [`Self::take`].
-    pub fn reach(&self, dispatcher: &Dispatcher, through: Zxid) -> io::Result<()> {
-        let services = &dispatcher.services;
-        let begun = Instant::now();
-        while dispatcher.tree().last_zxid() < through {
-            if begun.elapsed() > APPLY_LIMIT || services.is_stopping() {
-                return Err(io::Error::new(
-                    io::ErrorKind::ResourceBusy,
-                    format!("{through} is not applied yet"),
-                ));
-            }
-            std::thread::sleep(Duration::from_millis(1));
-        }
-        self.wait_for_turn(services)?;
-        let newest = unpoisoned(services.store.lock()).newest_own_zxid();
-        if newest.as_ref().is_ok_and(|newest| newest.is_some_and(|newest| newest >= through)) {
-            self.state.is_running.store(false, Ordering::SeqCst);
-            return Ok(());
-        }
-        // A learner gives up after initLimit.
-        self.state.urgency.fetch_max(2, Ordering::Relaxed);
-        // A leader that is not established yet may need the snapshot for the learner that completes
-        // its quorum. Its tree holds only transactions of the history that it offers.
-        self.write(dispatcher, || services.status.get().is_serving() || dispatcher.leads())
-            .map(drop)
     }
 
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
@@ -260,19 +220,13 @@ impl Snapshots {
         info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
         let mut writer = unpoisoned(store.lock()).snapshot_writer(zxid, config.compression())?;
         let mut chunk = Vec::with_capacity(CHUNK_BYTES + 4096);
-        let mut since = Instant::now();
-        let percents = Cell::new(WRITING_REST_PERCENT);
-        let mut rest = || {
+        let mut pacer = Pacer::new(dispatcher);
+        let mut rest = |percents: [u32; 3]| {
             if self.state.is_cancelled.load(Ordering::SeqCst) {
                 return Err(io::Error::other("another history takes the place of this one"));
             }
-            if !dispatcher.services.is_stopping() {
-                let urgency = self.state.urgency.load(Ordering::Relaxed) as usize;
-                let percent = percents.get()[urgency.min(2)];
-                std::thread::sleep((since.elapsed() * percent / 100).min(LONGEST_REST));
-            }
-            since = Instant::now();
-            Ok(())
+            let urgency = self.state.urgency.load(Ordering::Relaxed) as usize;
+            Ok(pacer.pause(percents[urgency.min(2)]))
         };
         loop {
             chunk.clear();
@@ -281,61 +235,11 @@ impl Snapshots {
             if is_last {
                 break;
             }
-            rest()?;
+            writer.set_pace(rest(WRITING_REST_PERCENT)?);
         }
-        percents.set(READING_REST_PERCENT);
+        let mut rest = || rest(READING_REST_PERCENT).map(drop);
         let file = writer.finish_resting(config.snapshot_end(zxid, digest), &mut rest)?;
         unpoisoned(store.lock()).note_verified(&file);
         Ok(file)
     }
-}
-
-/// Deletes the snapshots and logs that newer, verified snapshots replace.
-pub fn purge(services: &Services) {
-    let config = &services.config;
-    info!("Purge task started.");
-    let keep = config.storage.autopurge_snap_retain_count as usize;
-    let times = modification_times([config.snap_dir(), config.log_dir()]);
-    let purged = verify_before_purge(services, keep)
-        .and_then(|()| unpoisoned(services.store.lock()).purge(keep));
-    match purged {
-        Ok(removed) => {
-            let zone = Zone::local();
-            for path in removed {
-                let at = times.get(&path).copied().unwrap_or(UNIX_EPOCH);
-                info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, path.display());
-            }
-        }
-        Err(error) => warn!("The purge could not be done: {error}"),
-    }
-    info!("Purge task completed.");
-}
-
-/// Verifies the snapshots that the purge keeps, without the store's lock: elections and
-/// synchronisations need it.
-fn verify_before_purge(services: &Services, keep: usize) -> io::Result<()> {
-    let mut check = || {
-        if services.is_stopping() {
-            Err(io::Error::other("the server is being stopped"))
-        } else {
-            Ok(())
-        }
-    };
-    loop {
-        let unread = unpoisoned(services.store.lock()).unread(keep)?;
-        let Some(unread) = unread else { return Ok(()) };
-        let outcome = verify_resting(&RealDisk::shared(), &unread.path, &mut check).map(drop);
-        check()?;
-        unpoisoned(services.store.lock()).note_read(unread, outcome);
-    }
-}
-
-/// Returns when the files in these directories were last written, as far as that is known.
-fn modification_times(directories: [PathBuf; 2]) -> HashMap<PathBuf, SystemTime> {
-    let files = directories
-        .iter()
-        .filter_map(|directory| std::fs::read_dir(directory).ok())
-        .flatten()
-        .flatten();
-    files.filter_map(|file| Some((file.path(), file.metadata().ok()?.modified().ok()?))).collect()
 }

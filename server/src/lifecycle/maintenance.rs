@@ -2,7 +2,7 @@
 //! that wait for their turn, deletes empty containers and TTL nodes, returns freed memory, purges
 //! old files, and looks at the server's health. Each round does one slice of each.
 
-use crate::disk::snapshots::purge;
+use crate::disk::purge::purge;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
@@ -145,10 +145,10 @@ impl Maintenance {
         if self.purge.as_ref().is_some_and(|purge| !purge.is_finished()) {
             return;
         }
-        let services = self.dispatcher.services.clone();
+        let dispatcher = self.dispatcher.clone();
         match std::thread::Builder::new()
             .name("PurgeTask".to_owned())
-            .spawn(move || purge(&services))
+            .spawn(move || purge(&dispatcher))
         {
             Ok(purge) => self.purge = Some(purge),
             Err(error) => warn!("No thread for the purge: {error}"),

@@ -476,9 +476,6 @@ impl Server {
         // These hold requests for snapshots, which keep the thread of the snapshots running.
         operators.detach();
         drop(files);
-        if let Some(links) = &dispatcher.links {
-            *unpoisoned(links.snapshotter.lock()) = None;
-        }
         threads.join();
         last_committed::record(&dispatcher, None);
         let last = dispatcher.tree().last_zxid();

@@ -9,6 +9,7 @@ use crate::disk::integrity::{FileGuard, SharedFileGuard};
 use crate::disk::milestones;
 use crate::disk::session_notes::{self, NoteTaker};
 use crate::disk::snapshots::{SnapshotRequests, Snapshots};
+use crate::disk::streaming;
 use crate::dispatch::dispatcher::{Dispatcher, MOST_REACTORS};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
@@ -76,12 +77,12 @@ pub fn start_helpers(
     threads.spawn(Place::Snapshots, "Snapshot Thread", move || snapshots.run(&for_snapshots))?;
     if let Some(links) = &dispatcher.links {
         // A strong reference would keep the dispatcher alive through its own links.
-        let (requests, dispatcher) = (requests.clone(), Arc::downgrade(dispatcher));
+        let dispatcher = Arc::downgrade(dispatcher);
         let take_snapshot = move |through| match dispatcher.upgrade() {
-            Some(dispatcher) => requests.reach(&dispatcher, through),
+            Some(dispatcher) => streaming::begin(&dispatcher, through),
             None => Err(std::io::Error::other("the server is being stopped")),
         };
-        *unpoisoned(links.snapshotter.lock()) = Some(Arc::new(take_snapshot));
+        links.snapshotter.get_or_init(|| Box::new(take_snapshot));
     }
     let (sender, recorded) = mpsc::channel();
     *unpoisoned(dispatcher.milestones.lock()) = Some(sender);

@@ -11,6 +11,7 @@ use log::warn;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_proto::Zxid;
+use oxkeeper_zab::packet::LearnerInfo;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
 use std::collections::VecDeque;
 use std::fmt;
@@ -37,7 +38,7 @@ pub struct Link {
     /// Whether a read that does not fill its buffer has emptied the socket.
     pub is_emptied_by_short_read: bool,
     /// The learner at the other end, as its first packet says.
-    learner: OnceLock<Sid>,
+    learner: OnceLock<LearnerInfo>,
     /// Since 1970.
     established_ms: i64,
     /// Locked during system calls, and before `state`.
@@ -192,14 +193,21 @@ impl Link {
     }
 
     /// Sets the learner at the other end, the first time.
-    pub fn identify(&self, learner: Sid, metrics: &Metrics) {
-        if self.learner.set(learner).is_ok() {
-            self.lock().meter.begin(learner, metrics);
+    pub fn identify(&self, learner: LearnerInfo, metrics: &Metrics) {
+        if let Some(sid) = learner.sid
+            && self.learner.set(learner).is_ok()
+        {
+            self.lock().meter.begin(Sid(sid), metrics);
         }
     }
 
     pub fn learner(&self) -> Option<Sid> {
-        self.learner.get().copied()
+        self.learner.get()?.sid.map(Sid)
+    }
+
+    /// Whether the learner understands PROGRESS.
+    pub fn can_report_progress(&self) -> bool {
+        self.learner.get().is_some_and(|learner| learner.takes_probes)
     }
 
     pub fn with_stream<T>(&self, f: impl FnOnce(&mut Transport) -> T) -> T {

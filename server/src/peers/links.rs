@@ -5,8 +5,9 @@
 //! the socket is writable.
 
 use super::link::Link;
+use super::progress::{Progress, progress_packet};
 use log::{info, warn};
-use oxkeeper_ledger::{Means, Received, Served, SyncError, synchronise_within};
+use oxkeeper_ledger::{Means, Received, Served, SnapshotStream, SyncError, synchronise_within};
 use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_proto::Zxid;
@@ -14,15 +15,13 @@ use oxkeeper_store::Store;
 use oxkeeper_zab::{ConfigStep, LinkId, Packet, PacketKind, PeerStep, SyncJob, SyncPlan};
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 /// A synchronisation tries this often, at this interval, to find transactions in the log that are
 /// still being written.
 const LOG_ATTEMPTS: usize = 50;
 const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval at which the core hears of a running synchronisation. The shortest tick needs no more.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A task for the thread of the peers.
 pub enum Task {
@@ -31,14 +30,14 @@ pub enum Task {
     Step(PeerStep),
     /// Adopts a proposed or committed configuration.
     Config(ConfigStep),
-    /// Tells the core that a part of a synchronisation has been sent.
+    /// Tells the core that a synchronisation has advanced.
     Progress(LinkId),
     /// Closes a link that has failed while packets were sent.
     Failed(LinkId),
 }
 
-/// Writes a snapshot that reaches a zxid, unless this process has done so already.
-pub type Snapshotter = dyn Fn(Zxid) -> io::Result<()> + Send + Sync;
+/// Begins a snapshot of the running tree that reaches a zxid.
+pub type Snapshotter = dyn Fn(Zxid) -> io::Result<SnapshotStream> + Send + Sync;
 
 /// All open links of a server.
 pub struct Links {
@@ -48,9 +47,8 @@ pub struct Links {
     pub wakeup: Arc<Wakeup>,
     /// A snapshot from the leader that has not been installed yet.
     pub received: Mutex<Option<Received>>,
-    /// For learners that cannot be synchronised from the files. Absent before the server runs and
-    /// when it stops.
-    pub snapshotter: Mutex<Option<Arc<Snapshotter>>>,
+    /// For learners that cannot be synchronised from the log. Absent before the server runs.
+    pub snapshotter: OnceLock<Box<Snapshotter>>,
     pub metrics: Metrics,
 }
 
@@ -63,7 +61,7 @@ impl Links {
             tasks,
             wakeup,
             received: Mutex::default(),
-            snapshotter: Mutex::default(),
+            snapshotter: OnceLock::default(),
             metrics,
         })
     }
@@ -134,6 +132,9 @@ impl Links {
         log_share: Option<f64>,
     ) {
         let Some(link) = self.get(id) else { return };
+        if link.can_report_progress() {
+            link.push(&progress_packet());
+        }
         link.begin_synchronisation();
         let synchronisation =
             Synchronisation { links: self.clone(), link, job, store: store.clone(), log_share };
@@ -194,20 +195,15 @@ impl Synchronisation {
     }
 
     fn send(&self) -> Result<Served, SyncError> {
-        let mut reported = Instant::now();
+        let progress = Progress::local(&self.links, self.link.id);
         let mut send = |bytes: &[u8]| {
             self.link.send_synchronisation(bytes)?;
-            if reported.elapsed() >= PROGRESS_INTERVAL {
-                reported = Instant::now();
-                self.links.submit(Task::Progress(self.link.id));
-            }
+            progress.report();
             Ok(())
         };
-        let snapshotter =
-            self.links.snapshotter.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut take = |through| match &snapshotter {
+        let mut take = |through| match self.links.snapshotter.get() {
             Some(snapshotter) => snapshotter(through),
-            None => Err(io::Error::other("the server is starting, or being stopped")),
+            None => Err(io::Error::other("the server is starting")),
         };
         let mut attempts = LOG_ATTEMPTS;
         loop {

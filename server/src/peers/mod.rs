@@ -18,6 +18,7 @@ mod listen;
 mod logins;
 mod names;
 pub mod probe;
+mod progress;
 pub mod questions;
 mod readers;
 pub mod security;

@@ -4,6 +4,7 @@ use super::Host;
 use super::link::Link;
 use super::links::Links;
 use super::listen::note_replaced_stranger;
+use super::progress::Progress;
 use crate::system::locks::unpoisoned;
 use log::debug;
 use oxkeeper_ledger::{Arrival, LinkReader};
@@ -12,7 +13,7 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::Store;
 use oxkeeper_zab::packet::LearnerInfo;
-use oxkeeper_zab::{LinkId, PacketKind, Sid};
+use oxkeeper_zab::{LinkId, PacketKind};
 use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -44,6 +45,8 @@ struct Reader {
     link: Arc<Link>,
     token: Token,
     input: LinkReader,
+    /// Set from the leader's request for reports until NEWLEADER.
+    progress: Option<Progress>,
     is_readable: bool,
     /// The other side has closed the connection. Reading goes on until it returns the end.
     is_closed_by_peer: bool,
@@ -89,6 +92,7 @@ impl Readers {
         let reader = Reader {
             token,
             input: LinkReader::default(),
+            progress: None,
             is_readable: false,
             is_closed_by_peer: false,
             link,
@@ -159,10 +163,9 @@ impl Readers {
         let store = (id.0 & LinkId::DIALLED != 0).then_some(&*self.store);
         let longest = if store.is_some() { self.longest_packet } else { UNIDENTIFIED_BYTES };
         let links = &self.links;
-        if let Err(error) = reader
-            .input
-            .feed(received, longest, store, |arrival| arrived(links, &reader.link, arrival, inputs))
-        {
+        if let Err(error) = reader.input.feed(received, longest, store, |arrival| {
+            arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
+        }) {
             self.fail(registry, id, &error.to_string(), inputs);
         }
     }
@@ -207,8 +210,9 @@ impl Readers {
                     total += n;
                     let inputs_before = inputs.len();
                     reader.input.feed(&self.scratch[..n], longest, store, |arrival| {
-                        arrived(links, &reader.link, arrival, inputs)
+                        arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
                     })?;
+                    reader.progress.iter().for_each(Progress::report);
                     // A long packet or a snapshot takes its time, and its sender is alive
                     // meanwhile.
                     if reader.input.is_receiving() || inputs.len() == inputs_before {
@@ -269,14 +273,29 @@ impl Readers {
 }
 
 /// Turns a packet or a received snapshot into inputs.
-fn arrived(links: &Links, link: &Link, arrival: Arrival, inputs: &mut Vec<Input>) {
+fn arrived(
+    links: &Arc<Links>,
+    link: &Link,
+    progress: &mut Option<Progress>,
+    arrival: Arrival,
+    inputs: &mut Vec<Input>,
+) {
     match arrival {
         Arrival::Packet(packet) => {
             link.count_received(packet.kind);
-            if matches!(packet.kind, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO)
-                && let Some(sid) = LearnerInfo::decode(packet.data.as_deref()).sid
-            {
-                link.identify(Sid(sid), &links.metrics);
+            match packet.kind {
+                PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO => {
+                    link.identify(LearnerInfo::decode(packet.data.as_deref()), &links.metrics)
+                }
+                PacketKind::PROGRESS if link.id.0 & LinkId::DIALLED != 0 => {
+                    *progress = Some(Progress::to_leader(links, link.id));
+                    return;
+                }
+                PacketKind::PROGRESS if link.can_report_progress() => {
+                    return inputs.push(Input::Progress { link: link.id });
+                }
+                PacketKind::NEWLEADER => *progress = None,
+                _ => {}
             }
             let implied = link.implied_ack(&packet);
             inputs.extend(
@@ -286,7 +305,9 @@ fn arrived(links: &Links, link: &Link, arrival: Arrival, inputs: &mut Vec<Input>
                     .map(|packet| Input::Packet { link: link.id, packet }),
             );
         }
-        Arrival::Snapshot(received) => {
+        Arrival::Snapshot(mut received) => {
+            let progress = progress.clone().unwrap_or_else(|| Progress::local(links, link.id));
+            received.on_progress = Box::new(move || progress.report());
             *unpoisoned(links.received.lock()) = Some(received);
             inputs.push(Input::SnapshotReceived { link: link.id });
         }

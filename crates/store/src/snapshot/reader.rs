@@ -31,19 +31,11 @@ fn ended() -> io::Error {
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
 pub fn verify(disk: &DiskRef, path: &Path) -> io::Result<SnapshotEnd> {
-    verify_resting(disk, path, &mut || Ok(()))
+    verify_all(SnapshotReader::open(disk, path)?, &mut || Ok(()))
 }
 
-/// Does the same as [`verify`], and calls `rest` after every piece, which may end the verification.
-pub fn verify_resting(
-    disk: &DiskRef,
-    path: &Path,
-    rest: &mut dyn FnMut() -> io::Result<()>,
-) -> io::Result<SnapshotEnd> {
-    verify_all(SnapshotReader::open(disk, path)?, rest)
-}
-
-/// Does the same as [`verify_resting`] with what the disk holds, and not the page cache.
+/// Does the same as [`verify`] with what the disk holds, and not the page cache. Calls `rest` after
+/// every piece, which may end the verification.
 pub fn read_back(
     disk: &DiskRef,
     path: &Path,

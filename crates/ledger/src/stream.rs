@@ -1,0 +1,161 @@
+//! Serialises the running tree for a learner, as fast as that learner takes it.
+//!
+//! The stream reads a view, for which the tree saves the old state of each znode that changes. If
+//! that takes too much memory, the rest of the view is spilled to a file and sent from there.
+
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::read_full;
+use oxkeeper_store::{FileRef, Store};
+use oxkeeper_tree::{Tree, View};
+use simd_adler32::Adler32;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The bytes that are copied under one lock of the tree.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The chunks that are spilled for each one that is sent. Sending continues meanwhile, so that the
+/// learner does not time out.
+const SPILLED_CHUNKS: usize = 256;
+
+/// A tree behind a lock.
+pub trait SharedTree {
+    /// Calls `read` under the read lock.
+    fn with_tree<R>(&self, read: impl FnOnce(&Tree) -> R) -> R;
+    /// Calls `change` under the write lock.
+    fn with_tree_mut<R>(&self, change: impl FnOnce(&mut Tree) -> R) -> R;
+}
+
+/// The body of a snapshot that is produced while it is sent.
+pub struct SnapshotStream {
+    /// The last transaction that it contains.
+    pub zxid: Zxid,
+    /// The body. Nothing is to be read after an error.
+    pub chunks: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
+}
+
+impl SnapshotStream {
+    /// Streams the present state of a tree. Spills to the store once the tree has saved more than
+    /// `max_saved_bytes` for this stream.
+    pub fn begin(
+        tree: Arc<impl SharedTree + 'static>,
+        store: Arc<Mutex<Store>>,
+        max_saved_bytes: usize,
+    ) -> Self {
+        let view = tree.with_tree_mut(Tree::begin_view);
+        let zxid = view.zxid();
+        let source = Source { tree, view: Some(view), saved_bytes: 0 };
+        Self { zxid, chunks: Box::new(Chunks { source, store, max_saved_bytes, spill: None }) }
+    }
+
+    /// Serialises a small tree at once.
+    pub fn buffered(tree: &mut Tree) -> Self {
+        let (mut view, mut body) = (tree.begin_view(), Vec::new());
+        while !view.next_chunk(tree, &mut body, CHUNK_BYTES) {}
+        tree.end_view(view);
+        Self { zxid: tree.last_zxid(), chunks: Box::new(std::iter::once(Ok(body))) }
+    }
+}
+
+/// A view that ends with its last chunk, or when it is dropped.
+struct Source<T: SharedTree> {
+    tree: Arc<T>,
+    view: Option<View>,
+    saved_bytes: usize,
+}
+
+impl<T: SharedTree> Source<T> {
+    fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let Some(view) = &mut self.view else { return Ok(None) };
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES + 4096);
+        let is_last = self.tree.with_tree(|tree| {
+            self.saved_bytes = view.saved_bytes(tree)?;
+            Some(view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
+        });
+        if is_last.ok_or_else(|| io::Error::other("the tree was replaced during the transfer"))? {
+            self.end();
+        }
+        Ok(Some(chunk))
+    }
+
+    fn end(&mut self) {
+        if let Some(view) = self.view.take() {
+            // The saved znodes are freed outside the lock.
+            drop(self.tree.with_tree_mut(|tree| tree.end_view(view)));
+        }
+    }
+}
+
+impl<T: SharedTree> Drop for Source<T> {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// A queue of bytes in a file.
+struct Spill {
+    file: FileRef,
+    written: u64,
+    sent: u64,
+    /// The checksums of both. The learner gets none, and the file is never fsynced, so nothing else
+    /// would show that the disk has lost a page.
+    written_sum: Adler32,
+    sent_sum: Adler32,
+}
+
+impl Spill {
+    fn new(file: FileRef) -> Self {
+        Self { file, written: 0, sent: 0, written_sum: Adler32::new(), sent_sum: Adler32::new() }
+    }
+
+    fn push(&mut self, chunk: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(chunk, self.written)?;
+        self.written += chunk.len() as u64;
+        self.written_sum.write(chunk);
+        Ok(())
+    }
+
+    fn pop(&mut self) -> io::Result<Vec<u8>> {
+        let mut chunk = vec![0; (self.written - self.sent).min(CHUNK_BYTES as u64) as usize];
+        read_full(&*self.file, &mut chunk, self.sent)?;
+        self.sent += chunk.len() as u64;
+        self.sent_sum.write(&chunk);
+        if self.sent == self.written && self.sent_sum.finish() != self.written_sum.finish() {
+            return Err(io::Error::other("checksum mismatch in the spilled snapshot"));
+        }
+        Ok(chunk)
+    }
+}
+
+struct Chunks<T: SharedTree> {
+    source: Source<T>,
+    store: Arc<Mutex<Store>>,
+    max_saved_bytes: usize,
+    spill: Option<Spill>,
+}
+
+impl<T: SharedTree> Chunks<T> {
+    fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
+        if self.spill.is_none() && self.source.saved_bytes > self.max_saved_bytes {
+            log::info!("Spilling the snapshot for a slow learner to a temporary file");
+            let file = self.store.lock().unwrap_or_else(PoisonError::into_inner).spill_file()?;
+            self.spill = Some(Spill::new(file));
+        }
+        let Some(spill) = &mut self.spill else { return self.source.read() };
+        for _ in 0..SPILLED_CHUNKS {
+            match self.source.read()? {
+                Some(chunk) => spill.push(&chunk)?,
+                None if spill.sent == spill.written => return Ok(None),
+                None => break,
+            }
+        }
+        spill.pop().map(Some)
+    }
+}
+
+impl<T: SharedTree> Iterator for Chunks<T> {
+    type Item = io::Result<Vec<u8>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read().transpose()
+    }
+}

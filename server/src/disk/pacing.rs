@@ -1,0 +1,51 @@
+//! Slows bulk I/O down while clients are writing, so that the fsyncs of the log get the disk.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::Pace;
+use std::time::{Duration, Instant};
+
+/// Bulk I/O runs at full speed when no transaction was applied for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_millis(50);
+
+/// Paces one job.
+pub struct Pacer<'a> {
+    dispatcher: &'a Dispatcher,
+    last_zxid: Zxid,
+    /// Writes are expected until then.
+    busy_until: Instant,
+    /// The end of the last pause.
+    resumed: Instant,
+}
+
+impl<'a> Pacer<'a> {
+    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+        let (tree, now) = (dispatcher.tree(), Instant::now());
+        let busy_until = if tree.session_count() > 0 { now + QUIET_PERIOD } else { now };
+        Self { dispatcher, last_zxid: tree.last_zxid(), busy_until, resumed: now }
+    }
+
+    /// Returns the pace for the next piece of work.
+    pub fn pace(&mut self) -> Pace {
+        let (zxid, now) = (self.dispatcher.tree().last_zxid(), Instant::now());
+        if std::mem::replace(&mut self.last_zxid, zxid) != zxid {
+            self.busy_until = now + QUIET_PERIOD;
+        }
+        if now < self.busy_until && self.dispatcher.services.status.get().is_serving() {
+            Pace::Background
+        } else {
+            Pace::FullSpeed
+        }
+    }
+
+    /// If clients are writing, sleeps for a percentage of the time since the last pause.
+    pub fn pause(&mut self, percent: u32) -> Pace {
+        let pace = self.pace();
+        if pace == Pace::Background {
+            std::thread::sleep((self.resumed.elapsed() * percent / 100).min(MAX_PAUSE));
+        }
+        self.resumed = Instant::now();
+        pace
+    }
+}

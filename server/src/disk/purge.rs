@@ -1,0 +1,57 @@
+//! Deletes the snapshots and logs that newer, verified snapshots replace (`autopurge`).
+//!
+//! Elections and synchronisations need the store, so it is locked for one file at a time.
+
+use crate::disk::pacing::Pacer;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_java_text::{JavaDateTime, Zone};
+use oxkeeper_store::disk::is_release_queue_full;
+use oxkeeper_store::snapshot::read_back;
+use oxkeeper_store::{Pace, RealDisk};
+use std::io;
+use std::time::{Duration, UNIX_EPOCH};
+
+const PAUSE_PERCENT: u32 = 200;
+/// The store's lock is not fair. This gap between two files lets a waiting thread take it.
+const LOCK_GAP: Duration = Duration::from_micros(100);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub fn purge(dispatcher: &Dispatcher) {
+    info!("Purge task started.");
+    if let Err(error) = verify_and_remove(dispatcher) {
+        warn!("The purge could not be done: {error}");
+    }
+    info!("Purge task completed.");
+}
+
+fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
+    let services = &dispatcher.services;
+    let keep = services.config.storage.autopurge_snap_retain_count as usize;
+    let store = || unpoisoned(services.store.lock());
+    let mut pacer = Pacer::new(dispatcher);
+    let mut pause = || match services.is_stopping() {
+        true => Err(io::Error::other("the server is being stopped")),
+        false => Ok(pacer.pause(PAUSE_PERCENT)),
+    };
+    loop {
+        let Some(unread) = store().unread(keep)? else { break };
+        let outcome = read_back(&RealDisk::shared(), &unread.path, &mut || pause().map(drop));
+        // An interrupted verification says nothing about the file.
+        pause()?;
+        store().note_read(unread, outcome.map(drop));
+    }
+    let obsolete = store().obsolete(keep)?;
+    let zone = Zone::local();
+    for path in &obsolete.files {
+        while pause()? == Pace::Background && is_release_queue_full() {
+            std::thread::sleep(RELEASE_POLL_INTERVAL);
+        }
+        let at = path.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
+        store().remove_obsolete(&obsolete, path)?;
+        info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, path.display());
+        std::thread::sleep(LOCK_GAP);
+    }
+    Ok(())
+}

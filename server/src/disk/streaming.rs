@@ -1,0 +1,48 @@
+//! Opens the snapshots that are streamed from the running tree to learners.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use oxkeeper_ledger::{SharedTree, SnapshotStream};
+use oxkeeper_proto::Zxid;
+use oxkeeper_tree::Tree;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The old versions of znodes that the tree keeps for one learner, before its stream is spilled.
+const MAX_SAVED_BYTES: usize = 64 << 20;
+/// How long to wait for the tree to apply what is committed.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl SharedTree for Dispatcher {
+    fn with_tree<R>(&self, read: impl FnOnce(&Tree) -> R) -> R {
+        read(&self.tree())
+    }
+
+    fn with_tree_mut<R>(&self, change: impl FnOnce(&mut Tree) -> R) -> R {
+        change(&mut self.tree_for_writing())
+    }
+}
+
+/// Begins a snapshot that reaches a committed zxid.
+///
+/// # Errors
+/// The tree lags, or may hold transactions that are not committed.
+pub fn begin(dispatcher: &Arc<Dispatcher>, through: Zxid) -> io::Result<SnapshotStream> {
+    let services = &dispatcher.services;
+    let begun = Instant::now();
+    while dispatcher.tree().last_zxid() < through {
+        if begun.elapsed() > APPLY_TIMEOUT || services.is_stopping() {
+            return Err(io::Error::other(format!("{through} is not applied yet")));
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    let stream = SnapshotStream::begin(dispatcher.clone(), services.store.clone(), MAX_SAVED_BYTES);
+    // `only-committed-is-served`. The role is checked after the state is fixed, since it can end at
+    // any time. A leader that is not established yet may need this learner for its quorum. Its tree
+    // holds only transactions of the history that it offers.
+    if services.status.get().is_serving() || dispatcher.leads() {
+        Ok(stream)
+    } else {
+        Err(io::Error::other("this server has left its quorum"))
+    }
+}
