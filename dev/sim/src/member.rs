@@ -704,9 +704,12 @@ impl Member {
         Ok(())
     }
 
-    /// Writes a whole snapshot for a learner that the files cannot serve. As in the server, a
-    /// leader does so before it is established, too, since this learner may be the one that
-    /// completes its quorum.
+    /// Serialises the tree for a learner.
+    pub fn stream_snapshot(&mut self) -> oxkeeper_ledger::SnapshotStream {
+        oxkeeper_ledger::SnapshotStream::buffered(&mut self.tree)
+    }
+
+    /// Writes a whole snapshot.
     ///
     /// # Errors
     /// When a snapshot is in progress, the member neither serves nor leads, or the disk fails.

@@ -288,8 +288,10 @@ impl Cluster {
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
         let mut pieces = Vec::new();
-        let mut take = |_| member.snapshot_now();
-        let means = Means { take: Some(&mut take), ..Means::default() };
+        let mut take = |_| Ok(member.stream_snapshot());
+        // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
+        let take = self.random.one_in(2).then_some(&mut take as _);
+        let means = Means { take, ..Means::default() };
         let outcome = synchronise_within(&store, job, means, &mut |piece| {
             pieces.push(piece.to_vec());
             Ok(())
