@@ -1,5 +1,5 @@
 //! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
-//! counts | growth | peers | load | storm | echo`.
+//! counts | growth | slow-disk | peers | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::counts;
@@ -14,6 +14,7 @@ use crate::report::{Document, SERVERS, Subject, TRIOS, brief_head};
 use crate::secured;
 use crate::server::{self, Kind, Scratch};
 use crate::shapes::{self, SHAPES};
+use crate::slow_disk;
 use crate::source::{self, Creates, Source};
 use crate::trio;
 use crate::workload::{OVER_TLS, Workload};
@@ -58,6 +59,10 @@ oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user
   --clickhouse          counts without and with oxkeeper.clickhouse.enabled, and fails above 2 % more
   --reactors LIST       counts atomic instructions instead, with these numbers of reactors (for instance 2,4,8)
 oxkeeper-bench growth [--znodes N]               grows a tree, and serves, snapshots and restarts it after each step (default 1000000)
+oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow disks: one rejoins (rejoin), is needed for
+                        the quorum (quorum), or all write snapshots under load (latency); needs a C compiler
+  --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
+  --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)   --oxkeeper, --directory as above
 oxkeeper-bench peers --etcd PROGRAM --etcd-benchmark PROGRAM   measures etcd beside Java and Oxkeeper, with one and three members
 oxkeeper-bench load --address A:P [options]      run one load on any server
   --op get|exists|set|create|mixed|multi|children   --path PARENT (default /bench, gets 1000 children if missing)
@@ -84,6 +89,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "document" => run_document(&options),
             "counts" => counts::run(&options),
             "growth" => growth::run(&options),
+            "slow-disk" => slow_disk::run(&options),
             "peers" => peers::run(&options),
             "load" => run_load(&options),
             "storm" => run_storm(&options),
@@ -156,6 +162,7 @@ const VALUES: &[&str] = &[
     "members",
     "scale",
     "limit",
+    "disks",
 ];
 
 /// `--name value`, `--flag` and words, in any order.

@@ -27,7 +27,8 @@ pub enum Mode {
 pub struct Ensemble {
     pub kind: Kind,
     scratch: Scratch,
-    members: [Member; MEMBERS],
+    members: Box<[Member; MEMBERS]>,
+    environment: Vec<(&'static str, PathBuf)>,
 }
 
 struct Member {
@@ -44,6 +45,17 @@ impl Ensemble {
         parent: &Path,
         seed: Option<&Path>,
         settings: &str,
+    ) -> io::Result<Self> {
+        Self::start_with(kind, parent, seed, settings, Vec::new())
+    }
+
+    /// Does the same as [`Self::start`], with these environment variables for the members.
+    pub fn start_with(
+        kind: &Kind,
+        parent: &Path,
+        seed: Option<&Path>,
+        settings: &str,
+        environment: Vec<(&'static str, PathBuf)>,
     ) -> io::Result<Self> {
         let scratch = Scratch::new(parent)?;
         let ports: Vec<u16> = (0..3 * MEMBERS).map(|_| free_port()).collect::<io::Result<_>>()?;
@@ -80,8 +92,8 @@ impl Ensemble {
                 directory,
             })
         };
-        let members = [make(0)?, make(1)?, make(2)?];
-        let mut ensemble = Self { kind: kind.clone(), scratch, members };
+        let members = Box::new([make(0)?, make(1)?, make(2)?]);
+        let mut ensemble = Self { kind: kind.clone(), scratch, members, environment };
         for index in 0..MEMBERS {
             ensemble.spawn(index)?;
         }
@@ -95,6 +107,7 @@ impl Ensemble {
         let log =
             fs::File::options().create(true).append(true).open(member.directory.join("output"))?;
         let mut command = self.kind.command(&member.directory, member.client.port());
+        command.envs(self.environment.iter().cloned());
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         member.child = Some(child);
         Ok(())

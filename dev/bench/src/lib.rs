@@ -33,6 +33,7 @@ pub mod report;
 pub mod secured;
 pub mod server;
 mod shapes;
+mod slow_disk;
 pub mod source;
 pub mod standstill;
 pub mod swarm;

@@ -322,7 +322,11 @@ fn write_during_join(ensemble: &mut Ensemble) -> io::Result<Sample> {
     Ok(sample)
 }
 
-fn paced_writes(ensemble: &Ensemble, per_second: f64, duration: Duration) -> io::Result<Sample> {
+pub(crate) fn paced_writes(
+    ensemble: &Ensemble,
+    per_second: f64,
+    duration: Duration,
+) -> io::Result<Sample> {
     let address = ensemble.address(ensemble.leader()?);
     let requests = Requests::SetData(100);
     compare::measure_load(

@@ -2,7 +2,8 @@
 //! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
 //! measures what clients notice of an election, `bench shapes` real programs and careless clients,
 //! `bench capi [seconds]` the C library, `bench zkcli` the command line, `bench growth` a growing
-//! tree, and `bench peers` etcd beside both servers; `bench counts` counts instructions.
+//! tree, `bench slow-disk` recovery on slow disks, and `bench peers` etcd beside both servers;
+//! `bench counts` counts instructions.
 //!
 //! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
 //! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
@@ -51,7 +52,9 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
                     .args(rest),
             )
         }
-        "elections" | "growth" | "shapes" => execute(generator(root, &target, first)?.args(rest)),
+        "elections" | "growth" | "shapes" | "slow-disk" => {
+            execute(generator(root, &target, first)?.args(rest))
+        }
         "ensemble" => compare(root, &target, ("ensemble", "ensembles.md"), rest),
         "tls" => compare(root, &target, ("tls", "tls.md"), rest),
         _ => compare(root, &target, ("compare", "servers.md"), arguments),

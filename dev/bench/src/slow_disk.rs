@@ -1,0 +1,184 @@
+//! Measures recovery and write latency of three servers on slow disks, which `slow_disk.c` models.
+
+use crate::command::{self, Options};
+use crate::ensemble::{Ensemble, MEMBERS};
+use crate::server::{BlockingSession, Kind};
+use crate::workload::Metric;
+use crate::{compare, frame, trio};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const ZNODE_BYTES: usize = 10_000;
+const ZNODES_PER_MULTI: usize = 50;
+const WRITES_PER_SECOND: f64 = 2_000.0;
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
+
+type Scenario = fn(&Run<'_>) -> io::Result<String>;
+const SCENARIOS: [(&str, Scenario); 3] =
+    [("rejoin", rejoin), ("quorum", restore_quorum), ("latency", write_during_snapshots)];
+
+/// The compiled library and its control file.
+struct Model {
+    environment: Vec<(&'static str, PathBuf)>,
+    control: File,
+}
+
+impl Model {
+    fn build(directory: &Path) -> io::Result<Self> {
+        let [source, library, control] =
+            ["slow_disk.c", "slow_disk.so", "control"].map(|name| directory.join(name));
+        fs::write(&source, include_str!("../slow_disk.c"))?;
+        let flags = ["-O2", "-shared", "-fPIC", "-pthread", "-o"];
+        if !Command::new("cc").args(flags).args([&library, &source]).status()?.success() {
+            return Err(io::Error::other("cannot compile slow_disk.c"));
+        }
+        Ok(Self {
+            control: File::create_new(&control)?,
+            environment: vec![("LD_PRELOAD", library), ("SLOW_DISK", control)],
+        })
+    }
+
+    /// Changes the disks of the running servers, and resets the counters.
+    fn set(&self, disk: Disk) -> io::Result<()> {
+        let fields = [disk.fsync_ms * 1000, disk.megabytes_per_second, 0, 0];
+        self.control.write_all_at(fields.map(u64::to_ne_bytes).as_flattened(), 0)
+    }
+
+    /// Returns the fsyncs and the written bytes of the snapshot threads.
+    fn snapshot_counters(&self) -> io::Result<[u64; 2]> {
+        let mut fields = [[0; 8]; 2];
+        self.control.read_exact_at(fields.as_flattened_mut(), 16)?;
+        Ok(fields.map(u64::from_ne_bytes))
+    }
+}
+
+/// Zero means no delay, or no cap.
+#[derive(Clone, Copy, Default)]
+struct Disk {
+    fsync_ms: u64,
+    megabytes_per_second: u64,
+}
+
+impl Disk {
+    fn parse(text: &str) -> Option<Self> {
+        let (delay, cap) = text.split_once(':').unwrap_or((text, "0"));
+        Some(Self { fsync_ms: delay.parse().ok()?, megabytes_per_second: cap.parse().ok()? })
+    }
+}
+
+/// One server on one disk.
+struct Run<'a> {
+    kind: &'a Kind,
+    model: &'a Model,
+    disk: Disk,
+    directory: &'a Path,
+    duration: Duration,
+}
+
+impl Run<'_> {
+    /// The disks are fast until the scenario has created its data.
+    fn start(&self, settings: &str) -> io::Result<Ensemble> {
+        self.model.set(Disk::default())?;
+        let environment = self.model.environment.clone();
+        let ensemble =
+            Ensemble::start_with(self.kind, self.directory, None, settings, environment)?;
+        compare::populate(ensemble.address(0))?;
+        Ok(ensemble)
+    }
+
+    /// Returns an ensemble and the index of a stopped follower that lacks so many megabytes.
+    fn leave_behind(&self, megabytes: usize) -> io::Result<(Ensemble, usize)> {
+        let mut ensemble = self.start("")?;
+        let absent = (ensemble.leader()? + 1) % MEMBERS;
+        ensemble.kill(absent)?;
+        fill(&ensemble, megabytes)?;
+        self.model.set(self.disk)?;
+        Ok((ensemble, absent))
+    }
+}
+
+fn fill(ensemble: &Ensemble, megabytes: usize) -> io::Result<()> {
+    let mut session = BlockingSession::open(ensemble.address(ensemble.leader()?))?;
+    let paths = crate::source::paths("/created", megabytes * 1_000_000 / ZNODE_BYTES);
+    for group in paths.chunks(ZNODES_PER_MULTI) {
+        session.must(frame::multi_create(group.iter().map(String::as_str), &[7; ZNODE_BYTES]))?;
+    }
+    Ok(())
+}
+
+/// Starts a server, and returns the time until it serves.
+fn time_start(ensemble: &mut Ensemble, index: usize) -> io::Result<String> {
+    let begun = Instant::now();
+    ensemble.spawn(index)?;
+    while ensemble.mode(index).is_none() {
+        if begun.elapsed() > RECOVERY_TIMEOUT {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(format!("{:.2} s", begun.elapsed().as_secs_f64()))
+}
+
+fn rejoin(run: &Run<'_>) -> io::Result<String> {
+    let (mut ensemble, absent) = run.leave_behind(300)?;
+    time_start(&mut ensemble, absent)
+}
+
+fn restore_quorum(run: &Run<'_>) -> io::Result<String> {
+    let (mut ensemble, absent) = run.leave_behind(500)?;
+    ensemble.kill(ensemble.leader()?)?;
+    time_start(&mut ensemble, absent)
+}
+
+fn write_during_snapshots(run: &Run<'_>) -> io::Result<String> {
+    // Each server begins a snapshot every 10 to 20 s.
+    let ensemble = run.start("snapCount=40000\n")?;
+    fill(&ensemble, 300)?;
+    run.model.set(run.disk)?;
+    // The warm-up ends before the first snapshot.
+    trio::paced_writes(&ensemble, WRITES_PER_SECOND, Duration::from_secs(8))?;
+    let sample = trio::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
+    let [fsyncs, bytes] = run.model.snapshot_counters()?;
+    if bytes == 0 {
+        return Err(io::Error::other("no snapshot was written: raise --seconds"));
+    }
+    let [p50, p99, p999] = [Metric::P50Us, Metric::P99Us, Metric::P999Us].map(|wanted| {
+        sample.iter().find(|(metric, _)| *metric == wanted).map_or(f64::NAN, |(_, us)| us / 1e3)
+    });
+    let megabytes = bytes / 1_000_000;
+    Ok(format!("p50 {p50:.0}, p99 {p99:.0}, p99.9 {p999:.0} ms; {fsyncs} fsyncs, {megabytes} MB"))
+}
+
+/// Runs the chosen scenarios and prints a table.
+pub(crate) fn run(options: &Options) -> Result<(), String> {
+    let words = &options.words;
+    if let Some(word) = words.iter().find(|word| SCENARIOS.iter().all(|(name, _)| name != word)) {
+        return Err(format!("unknown scenario {word}"));
+    }
+    let scratch = command::scratch(options)?;
+    let directory = scratch.path();
+    let model = &Model::build(directory).map_err(|error| error.to_string())?;
+    let kinds: Vec<Kind> = (options.text("servers").unwrap_or("java-3.9.6,oxkeeper").split(','))
+        .map(|name| Kind::named(name, &command::oxkeeper(options), Some("3g"), directory))
+        .collect::<Result<_, _>>()?;
+    let duration = options.seconds("seconds", 50.0)?;
+    println!("| disk | scenario | server | result |\n|---|---|---|---|");
+    for label in options.text("disks").unwrap_or("2,10,2:125,10:125").split(',') {
+        let disk = Disk::parse(label).ok_or(format!("--disks {label}: not MS or MS:MBPS"))?;
+        for (name, scenario) in SCENARIOS {
+            if !words.is_empty() && words.iter().all(|word| word != name) {
+                continue;
+            }
+            for kind in &kinds {
+                let result = scenario(&Run { kind, model, disk, directory, duration })
+                    .map_err(|error| format!("{name} on {}: {error}", kind.name()))?;
+                println!("| {label} | {name} | {} | {result} |", kind.name());
+            }
+        }
+    }
+    Ok(())
+}
