@@ -4,12 +4,14 @@
 //! The caller holds the tree's write lock. Reads that a client has submitted between two writes run
 //! here, between these two. The front submits only reads with short replies (`flow/pipeline.rs`).
 
+mod keeper;
+
+use self::keeper::{Entries, write_reply};
 use crate::frame;
 use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
 use crate::keeper::has_real_flags;
-use crate::keeper::reply::{Entries, write_reply};
 use crate::meter::{Meter, note_write, note_writes};
-use crate::read::{Reading, WatchesAccess};
+use crate::read::{Reading, WatchesAccess, end_multi};
 use crate::request::{ConnId, Parked};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
@@ -526,8 +528,4 @@ fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult]) {
         }
     }
     end_multi(out);
-}
-
-pub(crate) fn end_multi(out: &mut Vec<u8>) {
-    MultiHeader { kind: -1, done: true, err: -1 }.write(out);
 }

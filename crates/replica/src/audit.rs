@@ -1,7 +1,8 @@
 //! Makes the lines of the audit log from requests and their replies, in the front of the
 //! connection. The server writes them.
 
-use crate::keeper;
+mod keeper;
+
 use crate::request::{
     ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi,
 };
@@ -174,7 +175,7 @@ impl Waiting {
                     users: users.clone(),
                     ..whole.clone()
                 };
-                let mut parts = keeper::audit::lines(&request, self.payload.as_deref(), line);
+                let mut parts = keeper::lines(&request, self.payload.as_deref(), line);
                 if let Some(first) = parts.first_mut() {
                     first.users = whole.users;
                 }
@@ -255,12 +256,12 @@ fn shortened(users: &Arc<str>) -> Arc<str> {
 
 /// Returns the mode of a create in a multi. Java looks it up by the requested path, which is not
 /// that of a sequential node.
-pub(crate) fn mode_in_multi(op: CreateKind, flags: i32) -> Option<&'static str> {
+fn mode_in_multi(op: CreateKind, flags: i32) -> Option<&'static str> {
     let is_looked_up = !create_flags::is_sequential(flags) && op != CreateKind::Ttl;
     if is_looked_up { create_mode(flags) } else { None }
 }
 
-pub(crate) fn create_mode(flags: i32) -> Option<&'static str> {
+fn create_mode(flags: i32) -> Option<&'static str> {
     Some(match flags {
         0 => "persistent",
         1 => "ephemeral",

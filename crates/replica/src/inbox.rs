@@ -2,7 +2,6 @@
 //! clients must see them.
 
 use crate::frame::Gap;
-use crate::read::Excess;
 use crate::request::ConnId;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
 use oxkeeper_tree::watches::Watches;
@@ -24,6 +23,15 @@ pub enum Service {
     ReadOnly,
     /// All clients.
     Full,
+}
+
+/// A limit on replies that ZooKeeper does not have. The front logs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Excess {
+    /// Operations of a multiRead were refused.
+    MultiRead,
+    /// The reply does not fit into a frame.
+    Frame,
 }
 
 /// Something for a front to do.

@@ -5,7 +5,6 @@
 //! chains run through the queue from newer to older changes. An applied change leaves the queue at
 //! its front, which ends the chains there without further work.
 
-use crate::prepare::OverQuota;
 use crate::refusals::Reason;
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
@@ -14,7 +13,38 @@ use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
 use oxkeeper_tree::{ChildKey, Known, Near, NodeDigest, NodeId, Plan, Tree};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
+use std::fmt;
 use std::hash::{BuildHasher, Hasher};
+
+/// A write that exceeds a quota.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OverQuota {
+    /// Node that is written.
+    pub name: String,
+    /// Node that has the quota.
+    pub root: String,
+    /// Whether the limit is one of bytes, not of nodes.
+    pub of_bytes: bool,
+    /// Whether the limit refuses the write.
+    pub is_hard: bool,
+    /// Usage including this write.
+    pub usage: i64,
+    /// The limit.
+    pub limit: i64,
+}
+
+/// Java's text, which monitoring looks for.
+impl fmt::Display for OverQuota {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (unit, kind) = if self.of_bytes { ("bytes", "Byte") } else { ("count", "Count") };
+        let strength = if self.is_hard { "hard" } else { "soft" };
+        write!(
+            f,
+            "Quota exceeded: {} [current {unit}={}, {strength}{kind}Limit={}]",
+            self.root, self.usage, self.limit
+        )
+    }
+}
 
 /// A node after all pending changes.
 #[derive(Clone, Debug)]

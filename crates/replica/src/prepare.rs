@@ -1,10 +1,14 @@
 //! Checks a write against the tree and its pending changes, and writes its transaction. The order
 //! of the checks is part of the protocol, since it decides which error a client gets.
 
-use crate::keeper::Part;
+mod keeper;
+mod subtree;
+
+pub use crate::overlay::OverQuota;
+
 use crate::overlay::{Overlay, PendingOwner, Record};
 use crate::refusals::Reason;
-use crate::request::{CreateFields, CreateKind, SetDataFields, WriteRequest, create_flags};
+use crate::request::{CreateFields, CreateKind, Part, SetDataFields, WriteRequest, create_flags};
 use oxkeeper_auth::{Identity, Permissions, Schemes};
 use oxkeeper_proto::acl;
 use oxkeeper_proto::records::{
@@ -22,7 +26,6 @@ use oxkeeper_tree::{
 };
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
-use std::fmt;
 
 /// Names of the two nodes of a quota: its limits, and the present usage of the subtree.
 const QUOTA_LIMITS: &str = "zookeeper_limits";
@@ -236,7 +239,7 @@ impl Preparation<'_> {
 
     /// Notes a refusal that ZooKeeper does not make, and returns its error.
     #[cold]
-    pub(crate) fn refuse(&mut self, reason: Reason) -> ErrorCode {
+    fn refuse(&mut self, reason: Reason) -> ErrorCode {
         self.overlay.refusal = Some(reason);
         match reason {
             Reason::Ephemerals => ErrorCode::QUOTA_EXCEEDED,
@@ -556,7 +559,7 @@ impl Preparation<'_> {
     }
 
     #[inline(always)]
-    pub(crate) fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
+    fn permit(&mut self, record: &Record, perm: i32) -> Result<(), ErrorCode> {
         if record.is_open(self.tree) { Ok(()) } else { self.permit_by_acl(record, perm) }
     }
 
@@ -651,36 +654,6 @@ impl Limit {
     }
 }
 
-/// A write that exceeds a quota.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OverQuota {
-    /// Node that is written.
-    pub name: String,
-    /// Node that has the quota.
-    pub root: String,
-    /// Whether the limit is one of bytes, not of nodes.
-    pub of_bytes: bool,
-    /// Whether the limit refuses the write.
-    pub is_hard: bool,
-    /// Usage including this write.
-    pub usage: i64,
-    /// The limit.
-    pub limit: i64,
-}
-
-/// Java's text, which monitoring looks for.
-impl fmt::Display for OverQuota {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (unit, kind) = if self.of_bytes { ("bytes", "Byte") } else { ("count", "Count") };
-        let strength = if self.is_hard { "hard" } else { "soft" };
-        write!(
-            f,
-            "Quota exceeded: {} [current {unit}={}, {strength}{kind}Limit={}]",
-            self.root, self.usage, self.limit
-        )
-    }
-}
-
 /// Returns the error with which the ACLs of the committed tree refuse a write before it is ordered.
 /// Everything else passes: parts of a multi, missing nodes, and what cannot be decoded.
 pub fn refusal(
@@ -754,7 +727,7 @@ pub fn refusal(
     (!schemes.permits(node.acl(), perm, identities)).then_some(ErrorCode::NO_AUTH)
 }
 
-pub(crate) fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
+fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
     // As in Java, null is a bad argument here, not a bad encoding.
     let path = path.ok_or(ErrorCode::BAD_ARGUMENTS)?;
     path::validate(path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
@@ -768,7 +741,7 @@ fn is_quota_usage(name: &str) -> bool {
         .is_some_and(|root| root.starts_with('/') && root.ends_with('/'))
 }
 
-pub(crate) fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
+fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     let special = matches!(name, "/" | path::SYSTEM | path::QUOTA | path::CONFIG);
     let (parent, _) = path::split(name)
         .filter(|_| !special && !name.contains('\0'))

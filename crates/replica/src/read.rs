@@ -1,5 +1,10 @@
 //! Answers reads from the committed tree.
 
+mod keeper;
+
+pub use crate::inbox::Excess;
+pub use keeper::{ReadPart, read_reads};
+
 use crate::frame::{self, Gap, SHARED_FROM_BYTES};
 use crate::inbox::FrontShared;
 use crate::meter::Meter;
@@ -59,13 +64,9 @@ pub struct Reading<'a> {
     pub excess: Option<Excess>,
 }
 
-/// A limit on replies that ZooKeeper does not have. The front logs it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Excess {
-    /// Operations of a multiRead were refused.
-    MultiRead,
-    /// The reply does not fit into a frame.
-    Frame,
+/// Ends the reply to a multi or a multiRead.
+pub(crate) fn end_multi(out: &mut Vec<u8>) {
+    MultiHeader { kind: -1, done: true, err: -1 }.write(out);
 }
 
 /// A reply with an error.
@@ -370,7 +371,7 @@ impl<'a> Reading<'a> {
                 ErrorResponse { err: code.0 }.write(out);
             }
         }
-        MultiHeader { kind: -1, done: true, err: -1 }.write(out);
+        end_multi(out);
         if is_cut { Err(Refused::WithBody(ErrorCode::MARSHALLING_ERROR)) } else { Ok(()) }
     }
 

@@ -1,7 +1,7 @@
 //! Writes that ZooKeeper would carry out and Oxkeeper refuses. The client gets only an error code,
 //! so the log tells the operator the cause and the remedy, at a bounded rate.
 
-use crate::keeper::subtree;
+use crate::keeper::max_removal_bytes;
 use log::warn;
 use oxkeeper_proto::SessionId;
 
@@ -71,7 +71,7 @@ impl Reason {
                 "its recursive removal would log more than {} bytes of deletes in one transaction, \
                  so it gets NotEmpty. ClickHouse then deletes the znodes piece by piece, and \
                  another client has to do the same",
-                subtree::most_bytes(limit_bytes.unsigned_abs() as usize)
+                max_removal_bytes(limit_bytes.unsigned_abs() as usize)
             ),
             Self::DiskFull => "the disk of the transaction log is full. Make room there, and the \
                  server goes on by itself"

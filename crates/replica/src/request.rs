@@ -1,7 +1,11 @@
 //! Requests of clients: how they are identified, how writes and multis are decoded, and which
 //! transaction can be that of a write.
 
-use crate::keeper::KeeperWrite;
+mod keeper;
+
+pub(crate) use keeper::NO_EFFECT;
+pub use keeper::{KeeperWrite, Part};
+
 use bytes::Bytes;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::acl;

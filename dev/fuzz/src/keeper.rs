@@ -3,7 +3,8 @@
 use crate::{MAX_LENGTH, RECORD_FACTOR, within};
 use oxkeeper_proto::keeper::{FLAGS_PATH, FilteredListRequest};
 use oxkeeper_proto::{OpCode, Reader, Record, Write};
-use oxkeeper_replica::keeper::{KeeperWrite, read_reads};
+use oxkeeper_replica::read::read_reads;
+use oxkeeper_replica::request::KeeperWrite;
 
 /// The bit of a control byte that lets a connection read the flags before its frame.
 pub const READS_FLAGS: u8 = 0x10;

@@ -3,7 +3,8 @@
 
 use super::{Core, Role};
 use crate::apply::Origin;
-use crate::keeper::{Dialect, Hindrance, KeeperWrite};
+use crate::keeper::{Dialect, Hindrance};
+use crate::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{ErrorCode, OpCode, Reader};

@@ -1,7 +1,8 @@
 //! What a request is going to cost, judged before it is carried out: the paths of its operations,
 //! and the length of their replies in the present tree.
 
-use crate::keeper::{KeeperWrite, read_reads};
+use crate::read::read_reads;
+use crate::request::KeeperWrite;
 use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
 use oxkeeper_tree::Tree;

@@ -6,7 +6,8 @@
 
 use super::{Context, Front, LogGate, Outlets, Stage};
 use crate::java_address::JavaAddress;
-use crate::keeper::{Dialect, KeeperWrite, has_real_flags};
+use crate::keeper::{Dialect, has_real_flags};
+use crate::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{OpCode, Reader};

@@ -1,7 +1,7 @@
 //! Answers Keeper's reads: the flags, filtered lists, and the wider multi-read.
 
+use super::{Excess, MULTI_READ_LIMIT_BYTES, Reading, Refused, gap_bytes};
 use crate::frame;
-use crate::read::{Excess, MULTI_READ_LIMIT_BYTES, Reading, Refused, gap_bytes};
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::keeper::{FilteredListRequest, list_kind};
 use oxkeeper_proto::records::{GetDataResponse, MultiHeader, Stat};
@@ -111,7 +111,7 @@ impl<'a> Reading<'a> {
             }
             tally.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
         }
-        crate::apply::end_multi(out);
+        super::end_multi(out);
         Ok(())
     }
 

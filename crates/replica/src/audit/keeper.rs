@@ -1,14 +1,13 @@
 //! Makes the audit lines of Keeper's writes. They are the lines that ZooKeeper has for the same
 //! changes, so a search for the path of a znode also finds its removal with a subtree.
 
-use super::request::{KeeperWrite, Part};
-use crate::audit::{AuditLine, create_mode, mode_in_multi};
-use crate::request::WriteRequest;
+use super::{AuditLine, create_mode, mode_in_multi};
+use crate::request::{KeeperWrite, Part, WriteRequest};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 
 /// Returns the lines of a request. `payload` is its transaction if it has succeeded, and `line`
 /// makes a line of the operation and whether it has succeeded.
-pub(crate) fn lines(
+pub(super) fn lines(
     request: &KeeperWrite<'_>,
     payload: Option<&[u8]>,
     line: impl Fn(&'static str, bool) -> AuditLine,

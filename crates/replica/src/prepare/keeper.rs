@@ -1,11 +1,10 @@
 //! Checks Keeper's writes against the tree and its pending changes, and writes their plain
 //! transactions. Each create and delete goes through the checks of ZooKeeper's own.
 
-use super::request::{KeeperWrite, NO_EFFECT, Part};
 use super::subtree::Allowance;
-use crate::prepare::{Preparation, deletable_parent, valid_path};
+use super::{Preparation, deletable_parent, valid_path};
 use crate::refusals::Reason;
-use crate::request::{WriteRequest, create_flags};
+use crate::request::{KeeperWrite, NO_EFFECT, Part, WriteRequest, create_flags};
 use oxkeeper_auth::Permissions;
 use oxkeeper_proto::keeper::RemoveRecursiveRequest;
 use oxkeeper_proto::records::{CheckVersionRequest, CheckVersionTxn, DeleteRequest};
@@ -14,7 +13,7 @@ use oxkeeper_proto::{ErrorCode, OpCode, Record as _, Write as _, perms, txn};
 impl Preparation<'_> {
     /// Writes the body of the multi that a request becomes.
     #[inline(never)]
-    pub(crate) fn keeper_write(&mut self, request: &KeeperWrite<'_>) -> Result<(), ErrorCode> {
+    pub(super) fn keeper_write(&mut self, request: &KeeperWrite<'_>) -> Result<(), ErrorCode> {
         if !request.has_paths() {
             return Err(ErrorCode::MARSHALLING_ERROR);
         }

@@ -5,30 +5,21 @@
 //! one request share an [`Allowance`] of bytes. Beyond it they fail with NotEmpty, like one beyond
 //! the limit of its request, and ClickHouse then deletes the subtree piece by piece.
 
-use super::request::{KeeperWrite, Part};
-use crate::prepare::Preparation;
+use super::Preparation;
+use crate::keeper::{MAX_REMOVAL_BYTES, max_removal_bytes};
 use crate::refusals::Reason;
+use crate::request::{KeeperWrite, Part};
 use oxkeeper_proto::{ErrorCode, perms};
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
 
-/// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
-/// grow with that option, because a learner may have kept the default, and because it also bounds
-/// how long a removal holds the core and the tree.
-const MOST_BYTES: usize = 512 << 10;
 /// The bytes of a delete besides its path: its type, its length and that of the path.
 const ENTRY_BYTES: usize = 12;
-/// The most znodes that fit into [`MOST_BYTES`], with the shortest paths.
-const MOST_ZNODES: usize = MOST_BYTES / (ENTRY_BYTES + 2);
+/// The most znodes that fit into [`MAX_REMOVAL_BYTES`], with the shortest paths.
+const MAX_ZNODES: usize = MAX_REMOVAL_BYTES / (ENTRY_BYTES + 2);
 /// The search may look at this many times the bytes that it may remove. It looks at a znode in vain
 /// if its deletion is pending, or if it is both pending and in the tree.
 const SEARCHED_FACTOR: usize = 8;
-
-/// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
-/// is `jute.maxbuffer` with its extra, which is as much again by default.
-pub(crate) fn most_bytes(max_length_bytes: usize) -> usize {
-    MOST_BYTES.min(max_length_bytes / 4)
-}
 
 /// What the removals of one request may still use.
 pub(super) struct Allowance {
@@ -38,8 +29,8 @@ pub(super) struct Allowance {
 
 impl Allowance {
     pub fn new(max_length_bytes: usize) -> Self {
-        let removed_bytes = most_bytes(max_length_bytes);
-        Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MOST_BYTES }
+        let removed_bytes = max_removal_bytes(max_length_bytes);
+        Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MAX_REMOVAL_BYTES }
     }
 }
 
@@ -130,7 +121,7 @@ impl Part<'_> {
             Self::RemoveRecursive(request) => {
                 let node = request.path.as_deref().and_then(|path| tree.get(path));
                 let znodes = 1 + node.map_or(0, |node| node.descendant_count());
-                znodes.min(request.limit as usize).clamp(1, MOST_ZNODES)
+                znodes.min(request.limit as usize).clamp(1, MAX_ZNODES)
             }
             Self::Plain(_) | Self::CheckNotExists(_) | Self::CreateIfNotExists(_) => 1,
         }
@@ -141,6 +132,6 @@ impl KeeperWrite<'_> {
     /// Returns the same for all parts, whose removals share one allowance.
     pub(crate) fn weight(&self, tree: &Tree) -> usize {
         let sum: usize = self.parts.iter().map(|part| part.weight(tree)).sum();
-        sum.min(self.parts.len() + MOST_ZNODES)
+        sum.min(self.parts.len() + MAX_ZNODES)
     }
 }

@@ -10,9 +10,7 @@
 //!
 //! A check does nothing when it is applied, so it may name a missing znode.
 
-use crate::request::{
-    BadMulti, CreateKind, WriteRequest, create_flags, part_ops, read_create_of_multi,
-};
+use super::{BadMulti, CreateKind, WriteRequest, create_flags, part_ops, read_create_of_multi};
 use oxkeeper_proto::keeper::{Features, RemoveRecursiveRequest};
 use oxkeeper_proto::records::{CheckVersionRequest, MultiHeader};
 use oxkeeper_proto::txn::Txn;
@@ -20,7 +18,7 @@ use oxkeeper_proto::{JuteError, OpCode, Reader, Record, java_string};
 
 /// The version in the check that stands for a part without effect. No check of ZooKeeper's is
 /// logged with it.
-pub(super) const NO_EFFECT: i32 = -1;
+pub(crate) const NO_EFFECT: i32 = -1;
 
 /// One of Keeper's writes, or a multi that contains one.
 #[derive(Debug)]
@@ -98,7 +96,7 @@ impl<'a> KeeperWrite<'a> {
 
     /// Returns how many entries of its transaction each part has. `None` if they are not the
     /// entries of this request.
-    pub(super) fn count_entries(&self, mut entries: &[Txn<'_>]) -> Option<Vec<usize>> {
+    pub(crate) fn count_entries(&self, mut entries: &[Txn<'_>]) -> Option<Vec<usize>> {
         let mut counts = Vec::with_capacity(self.parts.len());
         for part in &self.parts {
             let count = part.count_entries(entries)?;

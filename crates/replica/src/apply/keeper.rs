@@ -1,16 +1,17 @@
 //! Makes the reply to one of Keeper's writes from its request and its plain transaction. The server
 //! of the client does that, whether or not it leads.
 
-use super::request::{KeeperWrite, Part};
-use crate::apply::{Origin, end_multi};
+use super::Origin;
 use crate::frame;
+use crate::read::end_multi;
+use crate::request::{KeeperWrite, Part};
 use oxkeeper_proto::records::MultiHeader;
 use oxkeeper_proto::txn::{Outlines, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, Write as _, Zxid};
 use oxkeeper_tree::SubResult;
 
 /// The entries of a transaction that has succeeded, in three forms.
-pub(crate) struct Entries<'a> {
+pub(super) struct Entries<'a> {
     pub txns: &'a [Txn<'a>],
     pub outlines: Outlines<'a>,
     pub results: &'a [SubResult],
@@ -18,7 +19,7 @@ pub(crate) struct Entries<'a> {
 
 /// Appends the reply to a request that has succeeded.
 #[inline(never)]
-pub(crate) fn write_reply(out: &mut Vec<u8>, origin: &Origin, zxid: Zxid, entries: Entries<'_>) {
+pub(super) fn write_reply(out: &mut Vec<u8>, origin: &Origin, zxid: Zxid, entries: Entries<'_>) {
     let start = frame::begin(out, origin.xid, zxid.0, ErrorCode::OK);
     if write_body(out, origin, entries).is_some() {
         return frame::end(out, start);

@@ -5,31 +5,35 @@
 //! dialect. Where the dialect changes what one of ZooKeeper's codes means, the front replaces the
 //! code, so that nothing behind the front needs to know the mark.
 //!
+//! Each stage of a request keeps its part of the dialect in a private submodule. This module uses
+//! none of them.
+//!
 //! | module | content |
 //! |---|---|
 //! | this one | which flags are offered |
 //! | `front::keeper` | the mark, the translation of codes, handshakes of other versions |
-//! | `read` | filtered lists and the wider multi-read |
-//! | `request` | decodes writes, and recognises their transactions |
-//! | `prepare`, `subtree` | make plain transactions of writes |
-//! | `reply`, `audit` | make replies and audit lines of these transactions |
+//! | `read::keeper` | filtered lists and the wider multi-read |
+//! | `request::keeper` | decodes writes, and recognises their transactions |
+//! | `prepare::keeper`, `prepare::subtree` | make plain transactions of writes |
+//! | `apply::keeper`, `audit::keeper` | make replies and audit lines of these transactions |
 //! | `core::keeper` | what the leader can carry out |
 //!
 //! `docs/internals/requests.md` has the invariants.
 
-pub(crate) mod audit;
-mod prepare;
-mod read;
-pub(crate) mod reply;
-mod request;
-pub(crate) mod subtree;
-
-pub use read::{ReadPart, read_reads};
-pub use request::{KeeperWrite, Part};
-
 use oxkeeper_proto::keeper::{FLAGS_PATH, Features};
 use oxkeeper_tree::Tree;
 use std::sync::{Mutex, PoisonError};
+
+/// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
+/// grow with that option, because a learner may have kept the default, and because it also bounds
+/// how long a removal holds the core and the tree.
+pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
+
+/// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
+/// is `jute.maxbuffer` with its extra, which is as much again by default.
+pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
+    MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
+}
 
 /// Whether a server speaks the dialect, and what its leader can carry out. The core writes it, and
 /// the fronts read it when a client asks for the flags.
