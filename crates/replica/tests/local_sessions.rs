@@ -204,7 +204,7 @@ fn the_first_ephemeral_node_upgrades_the_session_or_is_refused() {
         [(OpCode::CREATE_SESSION, session, None), (OpCode::CREATE, session, None)]
     );
     assert_eq!(world.core.local_sessions().map(|all| all.len()), Some(0));
-    assert!(world.core.sessions().get(session).is_some());
+    assert!(world.core.sessions().unwrap().get(session).is_some());
     // Now its end is a transaction.
     assert_eq!(
         appended(&world.write(session, OpCode::CLOSE_SESSION, Vec::new())),
@@ -232,7 +232,7 @@ fn a_full_disk_during_an_upgrade_ends_the_session() {
     world.create_ephemeral(session);
     let outputs = world.handle(Input::LogRefused { from: Zxid(1) });
     assert!(is_closing(&outputs, CONNECTION), "{outputs:?}");
-    assert!(world.core.sessions().get(session).is_none());
+    assert!(world.core.sessions().unwrap().get(session).is_none());
 }
 
 /// Read-only sessions must not affect files, votes or zxids (ZOOKEEPER-3526).

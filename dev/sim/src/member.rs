@@ -317,7 +317,7 @@ impl Member {
         let longest_ms = |session, logged_ms: i32| {
             self.core
                 .sessions()
-                .get(session)
+                .and_then(|all| all.get(session))
                 .map_or(logged_ms, |known| known.resumed_ms.max(logged_ms))
         };
         self.tree
@@ -334,7 +334,7 @@ impl Member {
 
     /// Returns whether this leader has proposed to close a session.
     pub fn is_closing(&self, session: SessionId) -> bool {
-        self.core.sessions().get(session).is_some_and(|known| known.closing)
+        self.core.sessions().and_then(|all| all.get(session)).is_some_and(|known| known.closing)
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -462,7 +462,7 @@ impl Member {
 
     /// Returns whether a leader waits for the lease of a member before it ends a session.
     pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
-        let known = self.core.sessions().get(session);
+        let known = self.core.sessions().and_then(|all| all.get(session));
         known.is_some_and(|known| {
             self.peer().vitals().earliest_expiry_ms(&known.whereabouts) > now.mono_ms
         })

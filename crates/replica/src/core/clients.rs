@@ -24,16 +24,35 @@ pub(super) struct Clients {
     attached: HashMap<SessionId, Attached>,
     /// Sessions heard from since the last report to the leader, with their timeouts in
     /// milliseconds.
-    pub touched: HashMap<SessionId, i32>,
+    touched: HashMap<SessionId, i32>,
     /// Sessions kept over an election whose connections have not been found open since.
-    pub unproven: HashSet<SessionId>,
+    unproven: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
-    pub strayed: HashSet<SessionId>,
+    strayed: HashSet<SessionId>,
 }
 
 impl Clients {
     pub fn touch(&mut self, session: SessionId, timeout_ms: i32) {
         self.touched.insert(session, timeout_ms);
+    }
+
+    /// Leaves a closed session out of the next report.
+    pub fn untouch(&mut self, session: SessionId) {
+        self.touched.remove(&session);
+    }
+
+    /// Returns the sessions of the next report, with their timeouts in milliseconds.
+    pub fn touched(&self) -> impl Iterator<Item = (SessionId, i32)> {
+        self.touched.iter().map(|(session, timeout_ms)| (*session, *timeout_ms))
+    }
+
+    pub fn take_touched(&mut self) -> HashMap<SessionId, i32> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// Replaces the sessions of the next report.
+    pub fn restore_touched(&mut self, touched: HashMap<SessionId, i32>) {
+        self.touched = touched;
     }
 
     pub fn connection(&self, session: SessionId) -> Option<ConnId> {
@@ -72,7 +91,7 @@ impl Clients {
         let old = self
             .attached
             .insert(session, Attached { connection, since, timeout_ms, has_moved: false });
-        self.prove(session);
+        self.reset(session);
         old.map(|old| old.connection)
     }
 
@@ -85,7 +104,7 @@ impl Clients {
 
     /// Lets nobody write here for the session. Returns the connection that could.
     pub fn remove(&mut self, session: SessionId) -> Option<ConnId> {
-        self.prove(session);
+        self.reset(session);
         self.attached.remove(&session).map(|old| old.connection)
     }
 
@@ -94,7 +113,22 @@ impl Clients {
         self.unproven = self.attached.keys().copied().collect();
     }
 
-    fn prove(&mut self, session: SessionId) {
+    #[inline]
+    pub fn is_unproven(&self, session: SessionId) -> bool {
+        !self.unproven.is_empty() && self.unproven.contains(&session)
+    }
+
+    /// Notes that the session's connection was found open in this term.
+    pub fn prove(&mut self, session: SessionId) {
+        self.unproven.remove(&session);
+    }
+
+    /// Restores [`Self::has_strayed`] after a reload.
+    pub fn restore_strayed(&mut self, session: SessionId, has_strayed: bool) {
+        self.strayed.extend(has_strayed.then_some(session));
+    }
+
+    fn reset(&mut self, session: SessionId) {
         self.unproven.remove(&session);
         self.strayed.remove(&session);
     }

@@ -19,10 +19,33 @@ const COUNTER_BITS: u32 = 23;
 #[derive(Default)]
 pub(super) struct Cxids {
     /// The open connections of a member that have resumed their sessions.
-    pub resumed: HashSet<ConnId>,
+    resumed: HashSet<ConnId>,
     /// The present request is handed on.
-    pub is_handed_on: bool,
-    pub counter: u32,
+    is_handed_on: bool,
+    counter: u32,
+}
+
+impl Cxids {
+    pub fn is_resumed(&self, connection: ConnId) -> bool {
+        self.resumed.contains(&connection)
+    }
+
+    pub fn forget(&mut self, connection: ConnId) {
+        self.resumed.remove(&connection);
+    }
+
+    pub fn set_handed_on(&mut self, is_handed_on: bool) {
+        self.is_handed_on = is_handed_on;
+    }
+
+    pub fn counter(&self) -> u32 {
+        self.counter
+    }
+
+    /// Continues the numbers of the process before a reload.
+    pub fn continue_from(&mut self, counter: u32) {
+        self.counter = counter;
+    }
 }
 
 impl Core {

@@ -10,9 +10,8 @@ const SCRATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Encoder {
-    /// The present transaction. [`Preparation`](crate::prepare::Preparation) appends its body to
-    /// the header.
-    pub scratch: Vec<u8>,
+    /// The present transaction.
+    scratch: Vec<u8>,
     blocks: Blocks,
 }
 
@@ -22,6 +21,12 @@ impl Encoder {
     pub fn begin(&mut self, header: &TxnHeader) {
         self.scratch.clear();
         txn::write_header(&mut self.scratch, header);
+    }
+
+    /// Returns the buffer to which the body is appended.
+    #[inline]
+    pub fn body(&mut self) -> &mut Vec<u8> {
+        &mut self.scratch
     }
 
     /// Ends a transaction with the digest. Returns its payload, or `None` if that is longer than

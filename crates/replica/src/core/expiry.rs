@@ -6,11 +6,12 @@
 use super::turns::Window;
 use super::{Core, Role};
 use crate::request::Now;
+use crate::sessions::SessionTracker;
 use log::info;
 use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::Sid;
 use oxkeeper_zab::lease::LEAST_ANSWER_MS;
+use oxkeeper_zab::{Peer, Sid};
 use std::collections::VecDeque;
 
 /// The work of an expiry beside its znodes. Most of it is the line in the log.
@@ -31,7 +32,7 @@ pub(super) struct Expiry {
     reports: VecDeque<Report>,
     window: Window,
     /// Whether the last slice has left work, so that the timer is worth a look after each input.
-    pub is_on: bool,
+    is_on: bool,
     /// When a quorum had last confirmed this leader, as of the last tick. `None` without leases.
     confirmed_ms: Option<u64>,
 }
@@ -41,83 +42,135 @@ impl Expiry {
     fn horizon_ms(&self) -> u64 {
         self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + LEAST_ANSWER_MS)
     }
-}
 
-impl Core {
-    /// Lets only those sessions expire from now on whose deadline is at or before this time:
-    /// whatever clients and learners had sent by then has reached the core. Without a call, that is
-    /// assumed of the present.
-    pub fn set_heard_through(&mut self, through_ms: u64) {
-        self.heard_through_ms = through_ms;
-    }
-
-    /// Returns the earliest deadline of a session that expires on this server, milliseconds of the
-    /// monotonic clock.
-    pub fn next_deadline_ms(&self) -> Option<u64> {
-        self.sessions.next_expiry_ms().into_iter().chain(self.local.next_expiry_ms()).min()
-    }
-
-    /// Returns whether expiries wait for earlier ones to be committed, or for a long report to be
-    /// entered.
-    pub fn is_expiry_waiting(&self) -> bool {
-        !self.expiry.reports.is_empty() || self.expiry.window.weight() >= self.slices.window
-    }
-
-    /// Returns when a tick has something to do for expiries.
-    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
-        let expires = matches!(self.role, Role::Leading)
-            && !self.zab.is_draining()
-            && !self.is_expiry_waiting();
-        let global = self
-            .sessions
-            .next_expiry_ms()
-            .filter(|at_ms| expires && *at_ms <= self.expiry.horizon_ms());
-        let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
-        deadlines
-            .filter(|deadline_ms| *deadline_ms <= self.heard_through_ms)
-            .chain(self.expiry.reports.front().map(|report| report.at_ms))
-            .min()
-    }
-
-    /// Takes the sessions that a learner has heard from, with their timeouts in milliseconds.
-    pub(super) fn take_report(&mut self, now: Now, from: Sid, sessions: Vec<(SessionId, i32)>) {
-        self.expiry.reports.push_back(Report { from, at_ms: now.mono_ms, sessions });
-        self.enter_reports();
-    }
-
-    fn enter_reports(&mut self) {
-        let mut left = self.slices.slice;
+    /// Enters up to `slice` reported sessions. Returns their number.
+    fn enter_reports(&mut self, tracker: &mut SessionTracker, slice: usize) -> u64 {
+        let mut left = slice;
         while left > 0
-            && let Some(Report { from, at_ms, sessions }) = self.expiry.reports.front_mut()
+            && let Some(Report { from, at_ms, sessions }) = self.reports.front_mut()
         {
             let count = sessions.len().min(left);
             for (session, timeout_ms) in sessions.drain(sessions.len() - count..) {
-                self.sessions.touch_through(*at_ms, session, timeout_ms, Some(*from));
+                tracker.touch_through(*at_ms, session, timeout_ms, Some(*from));
             }
             if sessions.is_empty() {
-                self.expiry.reports.pop_front();
+                self.reports.pop_front();
             }
             left -= count;
-            self.work += count as u64;
         }
-        self.expiry.is_on |= !self.expiry.reports.is_empty();
+        self.is_on |= !self.reports.is_empty();
+        (slice - left) as u64
     }
 
     /// Notes when a quorum has last confirmed this leader. Without that, all servers run out of
     /// their leases, and the clients that they disconnect have nowhere to go. So these sessions get
     /// a full timeout when the quorum is back, as they would from a new leader.
-    fn watch_quorum(&mut self, now: Now) {
-        if self.zab.is_standalone() || !self.zab.has_lease() || mutant!(ExpiresWithoutQuorum) {
-            self.expiry.confirmed_ms = None;
+    fn watch_quorum(&mut self, now: Now, zab: &Peer, tracker: &mut SessionTracker) {
+        if zab.is_standalone() || !zab.has_lease() || mutant!(ExpiresWithoutQuorum) {
+            self.confirmed_ms = None;
             return;
         }
-        let base_ms = self.zab.lease_base_ms();
-        let before_ms = self.expiry.confirmed_ms.unwrap_or(base_ms);
+        let base_ms = zab.lease_base_ms();
+        let before_ms = self.confirmed_ms.unwrap_or(base_ms);
         // A revoked lease has the base 0.
-        self.expiry.confirmed_ms = Some(before_ms.max(base_ms));
+        self.confirmed_ms = Some(before_ms.max(base_ms));
         if base_ms >= before_ms + LEAST_ANSWER_MS {
-            self.sessions.restart_displaced(before_ms..now.mono_ms);
+            tracker.restart_displaced(before_ms..now.mono_ms);
         }
+    }
+}
+
+/// The time that counts against sessions, global and local. Milliseconds of the monotonic clock.
+pub(super) struct SessionClock {
+    /// See [`Core::set_heard_through`].
+    heard_through_ms: u64,
+    /// Pauses of this process up to here have been added to the session deadlines.
+    postponed_until_ms: u64,
+}
+
+impl Default for SessionClock {
+    fn default() -> Self {
+        Self { heard_through_ms: u64::MAX, postponed_until_ms: 0 }
+    }
+}
+
+impl SessionClock {
+    /// Returns the latest deadline that has passed.
+    pub fn expires_through_ms(&self, now: Now) -> u64 {
+        now.mono_ms.min(self.heard_through_ms)
+    }
+
+    /// Notes a pause that ends now. Returns the part of it that no earlier call has covered.
+    pub fn note_pause(&mut self, now: Now, since_ms: u64) -> u64 {
+        let covered_ms = std::mem::replace(&mut self.postponed_until_ms, now.mono_ms);
+        now.mono_ms.saturating_sub(since_ms.max(covered_ms))
+    }
+}
+
+impl Core {
+    /// Postpones the expiry of all sessions by a pause of this process. What clients have sent
+    /// meanwhile is still unread. (Java expires them.)
+    pub(super) fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
+        let ms = self.clock.note_pause(now, since_ms);
+        if ms > 0
+            && !(self.local.is_empty() && self.sessions().is_none_or(SessionTracker::is_empty))
+        {
+            info!("Nothing was heard or done for {ms} ms: sessions live for as much longer");
+            self.local.postpone(ms);
+            if let Role::Leading(leader) = &mut self.role {
+                leader.sessions.postpone(ms);
+            }
+        }
+    }
+
+    /// Returns whether the last slice has left expiries that are due.
+    #[inline]
+    pub(super) fn has_expiries_left(&self, now_ms: u64) -> bool {
+        self.role.leader().is_some_and(|leader| leader.expiry.is_on)
+            && self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
+    /// Lets only those sessions expire from now on whose deadline is at or before this time:
+    /// whatever clients and learners had sent by then has reached the core. Without a call, that is
+    /// assumed of the present.
+    pub fn set_heard_through(&mut self, through_ms: u64) {
+        self.clock.heard_through_ms = through_ms;
+    }
+
+    /// Returns the earliest deadline of a session that expires on this server, milliseconds of the
+    /// monotonic clock.
+    pub fn next_deadline_ms(&self) -> Option<u64> {
+        let global = self.sessions().and_then(SessionTracker::next_expiry_ms);
+        global.into_iter().chain(self.local.next_expiry_ms()).min()
+    }
+
+    /// Returns whether expiries wait for earlier ones to be committed, or for a long report to be
+    /// entered.
+    pub fn is_expiry_waiting(&self) -> bool {
+        self.role.leader().is_some_and(|leader| {
+            !leader.expiry.reports.is_empty() || leader.expiry.window.weight() >= self.slices.window
+        })
+    }
+
+    /// Returns when a tick has something to do for expiries.
+    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
+        let leader = self.role.leader();
+        let expires = !self.zab.is_draining() && !self.is_expiry_waiting();
+        let global = leader.filter(|_| expires).and_then(|leader| {
+            leader.sessions.next_expiry_ms().filter(|at_ms| *at_ms <= leader.expiry.horizon_ms())
+        });
+        let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
+        deadlines
+            .filter(|deadline_ms| *deadline_ms <= self.clock.heard_through_ms)
+            .chain(leader.and_then(|leader| Some(leader.expiry.reports.front()?.at_ms)))
+            .min()
+    }
+
+    /// Takes the sessions that a learner has heard from, with their timeouts in milliseconds.
+    pub(super) fn take_report(&mut self, now: Now, from: Sid, sessions: Vec<(SessionId, i32)>) {
+        let Role::Leading(leader) = &mut self.role else { return };
+        leader.expiry.reports.push_back(Report { from, at_ms: now.mono_ms, sessions });
+        self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);
     }
 
     /// Ends a slice of the sessions whose time is up, unless a member's lease still covers them
@@ -126,30 +179,32 @@ impl Core {
     /// The peer counts a report as complete when it arrives, and that releases the member's lease
     /// for the sessions which it does not name. So none may expire before all are entered.
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
-        self.enter_reports();
-        if !matches!(self.role, Role::Leading) || self.zab.is_draining() {
+        let Role::Leading(leader) = &mut self.role else { return };
+        self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);
+        if self.zab.is_draining() {
             return;
         }
-        self.watch_quorum(now);
-        let through_ms = now.mono_ms.min(self.heard_through_ms).min(self.expiry.horizon_ms());
+        leader.expiry.watch_quorum(now, &self.zab, &mut leader.sessions);
+        let through_ms = self.clock.expires_through_ms(now).min(leader.expiry.horizon_ms());
         let mut work = 0;
         while work < self.slices.slice
             && !self.is_expiry_waiting()
-            && let Some((session, timeout_ms)) = self.sessions.next_expired(through_ms)
+            && let Some((session, timeout_ms)) =
+                self.role.leading().sessions.next_expired(through_ms)
         {
             work += 1;
-            if self.is_disk_full {
-                self.sessions.reopen(now.mono_ms, session);
+            if self.out_of_space() {
+                self.role.leading().sessions.reopen(now.mono_ms, session);
                 continue;
             }
             let earliest_ms = self
-                .sessions
-                .get(session)
+                .role
+                .session(session)
                 .map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
             if earliest_ms > now.mono_ms {
                 // A member may still be answering the client. Its next report may decide that
                 // before its lease has run out.
-                self.sessions.defer(
+                self.role.leading().sessions.defer(
                     session,
                     earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)),
                 );
@@ -161,17 +216,16 @@ impl Core {
             let znodes = self.ephemeral_count(tree, session);
             self.close_session(now, tree, session, 0, None);
             let close = self.in_flight.back_mut().expect("it was proposed");
-            close.share = Some(self.expiry.window.take(1 + znodes));
+            close.share = Some(self.role.leading().expiry.window.take(1 + znodes));
             work += EXPIRY_WORK + znodes;
         }
-        self.expiry.is_on = work >= self.slices.slice || self.is_expiry_waiting();
+        self.role.leading().expiry.is_on = work >= self.slices.slice || self.is_expiry_waiting();
     }
 
     /// Returns the number of a session's ephemeral nodes, or more while changes of them are
     /// pending.
     pub(super) fn ephemeral_count(&self, tree: &Tree, session: SessionId) -> usize {
-        let is_leading = matches!(self.role, Role::Leading);
-        tree.ephemerals_of(session).0
-            + if is_leading { self.overlay.creations_for(session) } else { 0 }
+        let pending = self.role.leader().map(|leader| leader.preparer.pending_ephemerals(session));
+        tree.ephemerals_of(session).0 + pending.unwrap_or(0)
     }
 }

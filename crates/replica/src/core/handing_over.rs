@@ -56,7 +56,7 @@ impl Core {
                 Held::Own(input) => self.handle_in_turn(now, tree, input),
                 // The learner sends its requests to the next leader. This one must not carry them
                 // out, too.
-                Held::Learner(request) if matches!(self.role, Role::Leading) => {
+                Held::Learner(request) if matches!(self.role, Role::Leading(_)) => {
                     self.learner_request(now, tree, request)
                 }
                 Held::Learner(_) => {}

@@ -96,7 +96,7 @@ pub enum Input {
         through: Zxid,
     },
     /// The log has no space: nothing from this zxid on was written, and nothing will be before
-    /// [`Input::SpaceIsBack`].
+    /// [`Input::SpaceIsBack`]. Only for a standalone server.
     LogRefused {
         /// First zxid that was not written.
         from: Zxid,

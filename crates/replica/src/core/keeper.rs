@@ -35,8 +35,8 @@ impl Core {
 
     fn features_of_leader(&self) -> Option<Features> {
         match self.role {
-            Role::Leading if self.dialect.is_enabled() => Some(Features::WRITES),
-            Role::Leading => Some(Features::NONE),
+            Role::Leading(_) if self.dialect.is_enabled() => Some(Features::WRITES),
+            Role::Leading(_) => Some(Features::NONE),
             Role::Learning(_) => Some(self.zab.keeper_features()),
             Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => None,
         }

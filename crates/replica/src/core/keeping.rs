@@ -15,12 +15,13 @@
 //!
 //! `docs/internals/kept-clients.md` has the invariants.
 
+use super::role::Leader;
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
 use crate::apply::{Commit, Outcome};
 use crate::inbox::{Item, Service};
 use crate::outcome;
 use crate::request::{ConnId, Now, Write};
-use crate::sessions::{Ended, Owner, SessionTracker};
+use crate::sessions::{Owner, SessionTracker};
 use bytes::Bytes;
 use log::info;
 use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
@@ -173,9 +174,12 @@ impl Core {
         if !matches!(self.role, Role::Looking) {
             info!("No longer serving clients: {reason}");
         }
-        let role = std::mem::replace(&mut self.role, Role::Looking);
+        let mut role = std::mem::replace(&mut self.role, Role::Looking);
+        if let Role::Leading(leader) = &mut role {
+            self.count_term(&mut leader.preparer);
+        }
         let confirmed_ms = self.zab.confirmed_ms();
-        if matches!(role, Role::Leading | Role::Learning(_)) {
+        if matches!(role, Role::Leading(_) | Role::Learning(_)) {
             self.keeping.cause = self.zab.election_cause();
         }
         let limit_ms = match self.keeping.is_transfer() {
@@ -191,12 +195,12 @@ impl Core {
                 return;
             }
             Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
-            Role::Leading if is_in_time => self.keep_own_clients(),
+            Role::Leading(leader) if is_in_time => self.keep_own_clients(&leader),
             Role::Looking
             | Role::ReadOnly
             | Role::Elected(_)
             | Role::Returning
-            | Role::Leading
+            | Role::Leading(_)
             | Role::Learning(_) => {
                 let waits = self.keeping.limit_ms > 0;
                 self.keeping.until_ms = waits.then_some(now.mono_ms + self.keeping.limit_ms);
@@ -209,7 +213,6 @@ impl Core {
         if !self.zab.was_leased() {
             self.bound_without_lease(tree, confirmed_ms);
         }
-        self.forget_term();
         self.counts.kept += self.clients.len() as u64;
         self.zab.prefer_diff(self.clients.len() > 0 || !self.local.is_empty());
         self.outputs.push_back(Output::Serve(Service::Kept));
@@ -250,16 +253,19 @@ impl Core {
 
     /// Moves a leader's clients from its session tracker, which ends with the term, to the table
     /// that a learner uses.
-    fn keep_own_clients(&mut self) {
+    fn keep_own_clients(&mut self, leader: &Leader) {
         let last = self.zab.last_logged();
-        for (session, connection, timeout_ms) in self.sessions.connections() {
+        for (session, connection, timeout_ms) in leader.sessions.connections() {
             self.clients.attach(session, connection, last, timeout_ms);
         }
         for entry in self.in_flight.iter_mut().filter(|entry| entry.opens.is_some()) {
-            let time_out = self.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
+            let time_out =
+                leader.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
             entry.body = CreateSessionTxn { time_out }.to_bytes().into();
         }
-        for denial in std::mem::take(&mut self.denials) {
+        // The next leader may know these sessions. Their clients lose their connections and ask
+        // again.
+        for denial in &leader.denials {
             if let Owner::Connection(connection) = denial.asker {
                 self.close(connection);
             }
@@ -298,16 +304,6 @@ impl Core {
         }
     }
 
-    fn forget_term(&mut self) {
-        self.sessions = SessionTracker::new(self.options.tick_ms);
-        self.ended = Ended::default();
-        self.expiry = Default::default();
-        self.ephemeral_budgets.clear();
-        // The next leader may know these sessions. Their clients lose their connections and ask
-        // again.
-        self.denials.clear();
-    }
-
     /// Drops all requests and disconnects all clients, who must treat their writes as undecided.
     pub(super) fn disconnect_all(&mut self, service: Service) {
         // Fronts count unanswered writes for back-pressure, so each one has to be released. A
@@ -329,7 +325,6 @@ impl Core {
         // As in Java, local sessions end with the role. A client that resumes one learns that it
         // has expired.
         self.local = SessionTracker::new(self.options.tick_ms);
-        self.forget_term();
         self.outputs.push_back(Output::Serve(service));
     }
 
@@ -373,7 +368,7 @@ impl Core {
     #[inline]
     pub(super) fn must_wait(&self, write: &Write) -> bool {
         (!self.keeping.held.is_empty() && self.keeping.held.contains_key(&write.connection))
-            || (!self.clients.unproven.is_empty() && self.clients.unproven.contains(&write.session))
+            || self.clients.is_unproven(write.session)
     }
 
     pub(super) fn hold(&mut self, write: Write) {
@@ -388,7 +383,7 @@ impl Core {
             is_again: false,
             is_suspect: false,
         });
-        if is_first && matches!(self.role, Role::Leading | Role::Learning(_)) {
+        if is_first && matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             self.ask_if_open(connection);
         }
     }
@@ -495,9 +490,9 @@ impl Core {
         if self.keeping.until_ms.is_some() && !self.is_settled() {
             // The next report must still name their sessions. The clients were answered until now,
             // so the leader has to count their timeouts from here.
-            let touched = std::mem::take(&mut self.clients.touched);
+            let touched = self.clients.take_touched();
             self.disconnect_all(Service::Waiting);
-            self.clients.touched = touched;
+            self.clients.restore_touched(touched);
         }
         self.keeping.epoch = self.zab.epoch();
     }
@@ -610,7 +605,7 @@ impl Core {
 
     /// Hands on the held requests of a connection that its front has found open.
     pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
-        if !matches!(self.role, Role::Leading | Role::Learning(_)) {
+        if !matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             return;
         }
         let is_dropped = |held: &Held| matches!(held, Held::Dropped);
@@ -637,18 +632,16 @@ impl Core {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
-        self.clients.unproven.remove(&session);
+        self.clients.prove(session);
         // `owner-follows`: a new leader knows no owner until a session's first write.
-        if matches!(self.role, Role::Leading)
-            && self.sessions.get(session).is_some_and(|session| session.owner.is_none())
-        {
+        if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
             self.clients.remove(session);
-            self.sessions.attach(session, Some(Owner::Connection(connection)));
+            self.role.leading().sessions.attach(session, Some(Owner::Connection(connection)));
         }
         for held in held {
             match held {
                 Held::Write { write, is_again, is_suspect } => {
-                    self.cxids.is_handed_on = is_again;
+                    self.cxids.set_handed_on(is_again);
                     self.counts.handed_on += u64::from(is_again);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
@@ -660,7 +653,7 @@ impl Core {
                 Held::Answer(entry) => self.in_flight.push_back(entry),
             }
         }
-        self.cxids.is_handed_on = false;
+        self.cxids.set_handed_on(false);
     }
 
     /// Keeps a request that was proposed here until it is answered.

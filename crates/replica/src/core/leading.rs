@@ -1,22 +1,21 @@
 //! The core of a leader: checks writes, makes transactions of them and proposes these. Global
 //! sessions expire here and nowhere else. A standalone server is a leader without learners.
 
-use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session, next_commits};
+use super::expiry::Expiry;
+use super::preparer::{ClientWrite, NextTxn, Preparer};
+use super::role::Leader;
+use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
-use crate::prepare::Preparation;
 use crate::refusals::Reason;
-use crate::request::{
-    BadMulti, ConnId, MultiRequest, Now, SpareWrites, Write, WriteRequest, read_multi_into,
-};
-use crate::sessions::{Owner, SessionTracker};
+use crate::request::{ConnId, Now, Write};
+use crate::sessions::{Ended, Owner, SessionTracker};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_auth::Identity;
-use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, SyncRequest, TxnHeader};
-use oxkeeper_proto::txn::{self, Txn};
+use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest};
 use oxkeeper_proto::{
-    ControlKind, ErrorCode, InternalKind, JuteError, OpCode, OpKind, Reader, Record as _,
-    SessionId, WriteKind, Zxid, mutant,
+    ControlKind, ErrorCode, InternalKind, OpCode, OpKind, Reader, Record as _, SessionId, Zxid,
+    mutant,
 };
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Input as Zab;
@@ -59,30 +58,7 @@ pub(super) struct Denial {
     lives: bool,
 }
 
-/// A write that is to become a transaction.
-struct ClientWrite<'a> {
-    session: SessionId,
-    cxid: i32,
-    op: OpCode,
-    body: &'a [u8],
-    identities: &'a [Identity],
-}
-
-/// Why the body of a write cannot be decoded. The difference is when Java notices.
-enum Undecodable {
-    /// Before the write has a zxid: a client of this server gets the error without a transaction.
-    Early,
-    /// After that: the error is a transaction.
-    Late,
-}
-
-impl From<JuteError> for Undecodable {
-    fn from(_: JuteError) -> Self {
-        Undecodable::Early
-    }
-}
-
-/// Taking office.
+/// The beginning and the end of a term.
 impl Core {
     /// Starts to serve clients once the tree is up to date, first those requests that learners have
     /// sent meanwhile.
@@ -97,21 +73,36 @@ impl Core {
 
     /// Becomes the leader. Every session of the tree starts with its full timeout.
     pub(super) fn lead(&mut self, now: Now, tree: &Tree) {
-        self.role = Role::Leading;
-        self.overlay.reset(tree);
-        self.sessions = SessionTracker::new(self.options.tick_ms);
+        let mut sessions = SessionTracker::new(self.options.tick_ms);
         for (session, timeout_ms) in tree.sessions() {
-            self.sessions.open(now.mono_ms, session, timeout_ms, None);
+            sessions.open(now.mono_ms, session, timeout_ms, None);
             let from_ms = self.zab.first_count_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
-            self.sessions.defer(session, self.sessions.deadline(from_ms, timeout_ms));
+            sessions.defer(session, sessions.deadline(from_ms, timeout_ms));
         }
         // A client that was kept here may have resumed its session with a longer timeout.
         for (session, timeout_ms) in self.clients.sessions() {
-            self.sessions.keep(now.mono_ms, session, timeout_ms);
+            sessions.keep(now.mono_ms, session, timeout_ms);
         }
-        self.clients.touched.clear();
-        self.count_ephemerals(tree);
+        self.clients.take_touched();
+        self.role = Role::Leading(Box::new(Leader {
+            preparer: Preparer::new(&self.options, tree),
+            sessions,
+            ended: Ended::default(),
+            expiry: Expiry::default(),
+            denials: VecDeque::new(),
+            committed: VecDeque::new(),
+            is_disk_full: false,
+        }));
         self.review_dialect(tree);
+    }
+
+    /// Adds the counters of a term that ends to those since the start.
+    pub(super) fn count_term(&mut self, preparer: &mut Preparer) {
+        self.work += preparer.work();
+        preparer.move_over_quota_to(&mut self.over_quota);
+        preparer.add_counts_to(&mut self.counts);
+        // The pending changes are dropped with the term.
+        self.counts.changes_removed = self.counts.changes_queued;
     }
 }
 
@@ -131,7 +122,7 @@ impl Core {
             LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
             LearnerRequest::Touch(learner, sessions) => self.take_report(now, learner, sessions),
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
-                let lives = self.sessions.touch_through(
+                let lives = self.role.leading().sessions.touch_through(
                     now.mono_ms,
                     session,
                     timeout_ms,
@@ -142,7 +133,14 @@ impl Core {
                 }
                 // A Java follower with observers of its own expects the answers in the order of its
                 // questions.
-                if lives && !self.denials.iter().any(|denial| denial.asker == Owner::Link(link)) {
+                if lives
+                    && !self
+                        .role
+                        .leading()
+                        .denials
+                        .iter()
+                        .any(|denial| denial.asker == Owner::Link(link))
+                {
                     self.zab.answer_revalidate(link, session, true);
                 } else {
                     self.deny_when_confirmed(now, session, Owner::Link(link), lives);
@@ -163,7 +161,7 @@ impl Core {
             Some(OpKind::Control(ControlKind::CloseSession)) => {
                 match self.check_forwarded_session(link, session) {
                     // As in Java, closing a session that is gone is a transaction, too.
-                    Err(ErrorCode::SESSION_EXPIRED) if self.sessions.get(session).is_none() => {
+                    Err(ErrorCode::SESSION_EXPIRED) if self.role.session(session).is_none() => {
                         self.close_session(now, tree, session, cxid, None);
                     }
                     Err(error) => self.propose_error(now, session, cxid, error, None),
@@ -209,7 +207,7 @@ impl Core {
         session: SessionId,
     ) -> Result<(), ErrorCode> {
         let learner = self.learner(link);
-        match self.sessions.get(session) {
+        match self.role.session(session) {
             None if self.may_be_local_to_learner(session) => {}
             None => return Err(ErrorCode::SESSION_EXPIRED),
             Some(s) if s.closing => return Err(ErrorCode::SESSION_EXPIRED),
@@ -218,7 +216,7 @@ impl Core {
             }
             Some(_) => {}
         }
-        self.sessions.attach(session, Some(learner));
+        self.role.leading().sessions.attach(session, Some(learner));
         Ok(())
     }
 
@@ -230,7 +228,7 @@ impl Core {
     fn may_be_local_to_learner(&self, session: SessionId) -> bool {
         self.options.local_sessions != LocalSessions::Off
             && session.server_id() != self.options.sid
-            && !self.ended.contains(session)
+            && self.role.leader().is_some_and(|leader| !leader.ended.contains(session))
     }
 
     fn create_session(
@@ -246,8 +244,9 @@ impl Core {
             warn!("A learner asks for session {session} without a timeout");
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
-        self.sessions.open(now.mono_ms, session, time_out, Some(self.learner(link)));
-        self.sessions.touch_through(now.mono_ms, session, time_out, self.zab.learner(link));
+        let (owner, sessions) = (self.learner(link), &mut self.role.leading().sessions);
+        sessions.open(now.mono_ms, session, time_out, Some(owner));
+        sessions.touch_through(now.mono_ms, session, time_out, self.zab.learner(link));
         self.propose_session(now, session, cxid, time_out, None);
     }
 }
@@ -255,12 +254,17 @@ impl Core {
 /// Sessions.
 impl Core {
     pub(super) fn open_session(&mut self, now: Now, connection: ConnId, timeout_ms: i32) {
-        if self.is_disk_full {
-            self.log_refusal(now, SessionId::NONE, Reason::DiskFull);
+        if self.out_of_space() {
+            self.log_disk_full(now, SessionId::NONE);
             return self.close(connection);
         }
-        let session = draw_session(&mut self.next_session, |id| self.sessions.get(id).is_some());
-        self.sessions.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
+        let session = draw_session(&mut self.next_session, |id| self.role.session(id).is_some());
+        self.role.leading().sessions.open(
+            now.mono_ms,
+            session,
+            timeout_ms,
+            Some(Owner::Connection(connection)),
+        );
         let origin = Origin {
             connection,
             session,
@@ -281,7 +285,7 @@ impl Core {
         session: SessionId,
         timeout_ms: i32,
     ) {
-        if self.sessions.renew(now.mono_ms, session, timeout_ms) {
+        if self.role.leading().sessions.renew(now.mono_ms, session, timeout_ms) {
             self.transfer_session(session, Owner::Connection(connection));
             self.resume_session(tree, connection, session, timeout_ms);
         } else {
@@ -295,7 +299,7 @@ impl Core {
         let link = if let Owner::Link(link) = owner { Some(link) } else { None };
         self.zab.announce_move(session, link);
         if let Some(Owner::Connection(old)) =
-            self.sessions.attach(session, Some(owner)).filter(|old| *old != owner)
+            self.role.leading().sessions.attach(session, Some(owner)).filter(|old| *old != owner)
         {
             self.close(old);
         }
@@ -308,18 +312,19 @@ impl Core {
     /// leader that has been deposed without noticing must not deny a session that its successor has
     /// opened. (Java's leader does not wait.)
     fn deny_when_confirmed(&mut self, now: Now, session: SessionId, asker: Owner, lives: bool) {
-        self.denials.push_back(Denial { session, asker, lives });
+        self.role.leading().denials.push_back(Denial { session, asker, lives });
         self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(DENIAL_SYNC) });
     }
 
     /// Sends the oldest denial: a quorum has confirmed this leader.
     pub(super) fn send_denial(&mut self) {
-        let Some(denial) = self.denials.pop_front() else { return };
+        let Role::Leading(leader) = &mut self.role else { return };
+        let Some(denial) = leader.denials.pop_front() else { return };
         match denial.asker {
             Owner::Link(link) => {
                 // The session may have ended since.
                 let lives = denial.lives
-                    && self.sessions.get(denial.session).is_some_and(|session| !session.closing);
+                    && self.role.session(denial.session).is_some_and(|session| !session.closing);
                 self.zab.answer_revalidate(link, denial.session, lives);
             }
             Owner::Connection(connection) => self.deny_session(connection),
@@ -334,20 +339,10 @@ impl Core {
         cxid: i32,
         origin: Option<Origin>,
     ) {
-        self.sessions.set_closing(session);
+        self.role.leading().sessions.set_closing(session);
         self.counts.closes += 1;
-        let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader {
-            client_id: session.0,
-            cxid,
-            zxid: zxid.0,
-            time: now.wall_ms,
-            kind: OpCode::CLOSE_SESSION.0,
-        });
-        let (mut budget, list_bytes) = (0, self.list_bytes());
-        self.preparation(now, tree, zxid, session, &[], &mut budget)
-            .close_session(session, list_bytes);
-        let payload = self.finish_encoding(usize::MAX).expect("without a limit");
+        let (preparer, next) = self.next_txn(now, session, cxid);
+        let (zxid, payload) = (next.zxid, preparer.close_session(&next, tree));
         self.propose(
             now,
             zxid,
@@ -364,7 +359,7 @@ impl Core {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
-        match self.sessions.get(session).or_else(|| self.local.get(session)) {
+        match self.role.session(session).or_else(|| self.local.get(session)) {
             Some(s) if s.owner != Some(Owner::Connection(connection)) => {
                 // The session has moved to another connection, so this one is closed.
                 self.answer(ErrorCode::SESSION_MOVED, origin);
@@ -380,9 +375,9 @@ impl Core {
                 None => return,
             },
         };
-        if self.is_disk_full && op != OpCode::SYNC {
+        if self.out_of_space() && op != OpCode::SYNC {
             let close = op == OpCode::CLOSE_SESSION;
-            self.log_refusal(now, session, Reason::DiskFull);
+            self.log_disk_full(now, session);
             self.answer(ErrorCode::SYSTEM_ERROR, origin);
             if close {
                 self.close(connection);
@@ -438,130 +433,34 @@ impl Core {
         origin: Option<Origin>,
     ) {
         let ClientWrite { session, cxid, .. } = *write;
-        let request =
-            read_write(write.op, write.body, self.options.max_length, &mut self.spare_writes);
-        if let Err(Undecodable::Early) = request {
+        let refuses_ephemerals = self.refusal_of_ephemerals(session);
+        let (preparer, next) = self.next_txn(now, session, cxid);
+        let zxid = next.zxid;
+        let Some((payload, plan)) = preparer.write(&next, tree, write, refuses_ephemerals) else {
             warn!("Failed to process a request of session {session}: it cannot be decoded");
             return match origin {
                 Some(origin) => self.answer(ErrorCode::MARSHALLING_ERROR, origin),
                 None => self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None),
             };
-        }
-        let zxid = self.begin_transaction();
-        let prepared = match &request {
-            Ok(request) => self.prepare(now, tree, zxid, write, request),
-            Err(_) => Err(ErrorCode::MARSHALLING_ERROR),
         };
-        let payload = prepared.unwrap_or_else(|error| {
-            self.overlay.roll_back();
-            encode_error(now, session, cxid, zxid, error)
-        });
-        if let Some(reason) = self.overlay.refusal.take() {
-            self.log_refusal(now, session, reason);
-        }
-        match request {
-            Ok(WriteRequest::Multi(writes)) => self.spare_writes.give_back(writes),
-            // A removal that fails changes nothing, and has taken its time all the same.
-            Ok(WriteRequest::Keeper(_)) => self.work += std::mem::take(&mut self.overlay.searched),
-            _ => {}
-        }
-        let plan = self.overlay.take_plan(tree, write.op == OpCode::MULTI);
         self.propose(now, zxid, payload, InFlight::proposed(session, zxid, origin, plan));
     }
 
-    /// Checks a write, and encodes its transaction.
-    fn prepare(
-        &mut self,
-        now: Now,
-        tree: &Tree,
-        zxid: Zxid,
-        write: &ClientWrite<'_>,
-        request: &WriteRequest<'_>,
-    ) -> Result<Bytes, ErrorCode> {
-        let ClientWrite { session, cxid, identities, .. } = *write;
-        self.encoder.begin(&TxnHeader {
-            client_id: session.0,
-            cxid,
-            zxid: zxid.0,
-            time: now.wall_ms,
-            kind: request.txn_type().0,
-        });
-        let full_budget = self.full_ephemeral_budget();
-        let budget_before = self.ephemeral_budgets.get(&session).copied().unwrap_or(full_budget);
-        let mut budget = budget_before;
-        self.preparation(now, tree, zxid, session, identities, &mut budget).write(request)?;
-        // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
-        let Some(payload) = self.finish_encoding(self.options.max_length as usize) else {
-            self.overlay.refusal = Some(Reason::Transaction);
-            return Err(ErrorCode::BAD_ARGUMENTS);
-        };
-        if budget != budget_before && self.options.close_session_txn {
-            self.set_ephemeral_budget(session, budget);
-        }
-        for (owner, cost) in self.overlay.freed.drain(..) {
-            if let Some(budget) = self.ephemeral_budgets.get_mut(&owner) {
-                *budget += cost;
-            }
-        }
-        Ok(payload)
-    }
-
-    /// Tells the operator of a refusal that ZooKeeper does not make.
-    pub(super) fn log_refusal(&mut self, now: Now, session: SessionId, reason: Reason) {
-        self.refusals.log(now.mono_ms, session, reason, self.options.max_length);
-    }
-
-    #[inline(always)]
-    fn preparation<'a>(
-        &'a mut self,
-        now: Now,
-        tree: &'a Tree,
-        zxid: Zxid,
-        session: SessionId,
-        identities: &'a [Identity],
-        ephemeral_budget: &'a mut usize,
-    ) -> Preparation<'a> {
-        let refuses_ephemerals = self.refusal_of_ephemerals(session);
-        let (schemes, options, peer) = (&*self.schemes, &self.options.prepare, &self.zab);
-        let (overlay, out) = (&mut self.overlay, &mut self.encoder.scratch);
-        let time_ms = now.wall_ms;
-        Preparation {
-            tree,
-            overlay,
-            schemes,
-            options,
-            peer,
-            zxid,
-            time_ms,
-            session,
-            identities,
-            ephemeral_budget,
-            refuses_ephemerals,
-            out,
-        }
+    /// Logs that a request is refused because the disk is full.
+    pub(super) fn log_disk_full(&mut self, now: Now, session: SessionId) {
+        let (preparer, next) = self.next_txn(now, session, 0);
+        preparer.log_refusal(&next, Reason::DiskFull);
     }
 
     /// Deletes a container or TTL node that is due, unless it has changed since it was found.
     pub(super) fn reap(&mut self, now: Now, tree: &Tree, path: &str, max_never_used_ms: i64) {
-        if self.is_disk_full {
+        if self.out_of_space() {
             return;
         }
-        let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader {
-            client_id: 0,
-            cxid: 0,
-            zxid: zxid.0,
-            time: now.wall_ms,
-            kind: OpCode::DELETE_CONTAINER.0,
-        });
-        let mut budget = 0;
-        if self
-            .preparation(now, tree, zxid, SessionId::NONE, &[], &mut budget)
-            .reap(path, max_never_used_ms)
-            .is_ok()
-        {
+        let (preparer, next) = self.next_txn(now, SessionId::NONE, 0);
+        let zxid = next.zxid;
+        if let Some(payload) = preparer.reap(&next, tree, path, max_never_used_ms) {
             info!("Attempting to delete candidate container: {path}");
-            let payload = self.finish_encoding(usize::MAX).expect("without a limit");
             self.propose(now, zxid, payload, InFlight::new(SessionId::NONE, Awaits::Txn(zxid)));
         }
     }
@@ -569,18 +468,16 @@ impl Core {
 
 /// Proposals.
 impl Core {
-    fn begin_transaction(&mut self) -> Zxid {
-        let zxid = self.zab.next_zxid();
-        self.counts.prepared += 1;
-        self.overlay.begin(zxid);
-        zxid
-    }
-
-    /// Returns the payload that the encoder has; `None` if it is longer than `max_length` bytes.
-    #[inline]
-    fn finish_encoding(&mut self, max_length: usize) -> Option<Bytes> {
-        let digest = self.options.digest_enabled.then(|| self.overlay.digest());
-        self.encoder.finish(digest, max_length)
+    #[inline(always)]
+    fn next_txn(
+        &mut self,
+        now: Now,
+        session: SessionId,
+        cxid: i32,
+    ) -> (&mut Preparer, NextTxn<'_>) {
+        let (options, schemes, peer) = (&self.options, &*self.schemes, &self.zab);
+        let next = NextTxn { now, zxid: peer.next_zxid(), session, cxid, options, schemes, peer };
+        (&mut self.role.leading().preparer, next)
     }
 
     #[inline]
@@ -599,16 +496,8 @@ impl Core {
         time_out: i32,
         origin: Option<Origin>,
     ) {
-        let zxid = self.begin_transaction();
-        self.encoder.begin(&TxnHeader {
-            client_id: session.0,
-            cxid,
-            zxid: zxid.0,
-            time: now.wall_ms,
-            kind: OpCode::CREATE_SESSION.0,
-        });
-        CreateSessionTxn { time_out }.write(&mut self.encoder.scratch);
-        let payload = self.finish_encoding(usize::MAX).expect("without a limit");
+        let (preparer, next) = self.next_txn(now, session, cxid);
+        let (zxid, payload) = (next.zxid, preparer.open_session(&next, time_out));
         self.propose(
             now,
             zxid,
@@ -627,8 +516,8 @@ impl Core {
         error: ErrorCode,
         origin: Option<Origin>,
     ) {
-        let zxid = self.begin_transaction();
-        let payload = encode_error(now, session, cxid, zxid, error);
+        let (preparer, next) = self.next_txn(now, session, cxid);
+        let (zxid, payload) = (next.zxid, preparer.error(&next, error));
         self.propose(
             now,
             zxid,
@@ -639,14 +528,17 @@ impl Core {
 
     /// Applies what can be committed, now that the log is durable up to a zxid.
     pub(super) fn log_synced(&mut self, now: Now, through: Zxid) {
-        let mut commits = std::mem::take(&mut self.committed);
+        let Role::Leading(leader) = &mut self.role else {
+            return self.zab.handle(now.mono_ms, Zab::LogSynced { through });
+        };
+        let mut commits = std::mem::take(&mut leader.committed);
         self.zab.log_synced(now.mono_ms, through, &mut commits);
         loop {
             self.commit_writes(&mut commits);
             let Some((zxid, payload)) = commits.pop_front() else { break };
             self.commit_own(now, zxid, payload);
         }
-        self.committed = commits;
+        self.role.leading().committed = commits;
     }
 
     /// Takes the first commits, as long as they are those of the requests at the head of the queue
@@ -660,7 +552,7 @@ impl Core {
             .take_while(|(entry, (zxid, _))| entry.is_write(*zxid))
             .count();
         if count > 0 {
-            let next = next_commits(&mut self.outputs, &mut self.spare);
+            let next = self.outputs.commits();
             next.reserve(count);
             for ((zxid, payload), entry) in commits.drain(..count).zip(&mut self.in_flight) {
                 let outcome = Outcome::Txn { zxid, payload, plan: entry.plan.take() };
@@ -686,34 +578,55 @@ impl Core {
         if let Some(session) = opens
             && !mutant!(OpeningCounts)
         {
-            let timeout_ms = self.sessions.get(session).map_or(0, |session| session.timeout_ms);
-            self.sessions.touch(now.mono_ms, session, timeout_ms);
+            let timeout_ms = self.role.session(session).map_or(0, |session| session.timeout_ms);
+            self.role.leading().sessions.touch(now.mono_ms, session, timeout_ms);
         }
-        self.apply(origin, closes, Outcome::Txn { zxid, payload, plan });
+        let close = closes.and_then(|session| {
+            let connection = self.remove_session(session);
+            // A client that has closed its session itself gets the reply before its connection is
+            // closed.
+            origin.as_ref().map(|origin| origin.connection).or(connection)
+        });
+        self.add_commit(Commit { outcome: Outcome::Txn { zxid, payload, plan }, origin, close });
+    }
+
+    /// Removes a session whose close is committed. Returns its connection to this server.
+    fn remove_session(&mut self, session: SessionId) -> Option<ConnId> {
+        let leader = self.role.leading();
+        if self.options.local_sessions != LocalSessions::Off {
+            leader.ended.note(session);
+        }
+        leader.preparer.session_closed(session);
+        let owner = leader.sessions.remove(session).and_then(|session| session.connection());
+        owner.or_else(|| self.clients.remove(session))
     }
 
     /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
     /// with an error. Sessions that they would have opened are closed; sessions that they would
     /// have closed live on.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
-        if !self.is_disk_full {
+        if !self.out_of_space() {
             warn!(
                 "No space left for the transaction log: writes are refused until there is room \
                  again"
             );
         }
-        self.is_disk_full = true;
+        self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
         let is_withdrawn =
             |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(zxid) if zxid >= from);
         let first = self.in_flight.iter().position(is_withdrawn).unwrap_or(self.in_flight.len());
         for mut entry in self.in_flight.split_off(first) {
             if let Some(session) = entry.closes.take() {
-                self.sessions.reopen(now.mono_ms, session);
+                self.role.leading().sessions.reopen(now.mono_ms, session);
             }
             if let Some(session) = entry.opens.take() {
-                if let Some(connection) =
-                    self.sessions.remove(session).and_then(|session| session.connection())
+                if let Some(connection) = self
+                    .role
+                    .leading()
+                    .sessions
+                    .remove(session)
+                    .and_then(|session| session.connection())
                 {
                     self.close(connection);
                 }
@@ -724,37 +637,14 @@ impl Core {
             }
             self.in_flight.push_back(entry);
         }
-        self.overlay.reset(tree);
-        self.count_ephemerals(tree);
+        self.role.leading().preparer.reset(&self.options, tree);
     }
-}
 
-fn encode_error(now: Now, session: SessionId, cxid: i32, zxid: Zxid, error: ErrorCode) -> Bytes {
-    let header = TxnHeader {
-        client_id: session.0,
-        cxid,
-        zxid: zxid.0,
-        time: now.wall_ms,
-        kind: OpCode::ERROR.0,
-    };
-    txn::encode(&header, &Txn::Error(ErrorTxn { err: error.0 }), None).into()
-}
-
-/// Decodes the body of a write.
-#[inline]
-fn read_write<'a>(
-    op: OpCode,
-    body: &'a [u8],
-    max_length: i32,
-    spare: &mut SpareWrites,
-) -> Result<WriteRequest<'a>, Undecodable> {
-    let mut r = Reader::with_max_length(body, max_length);
-    if op.kind() != Some(OpKind::Write(WriteKind::Multi)) {
-        return WriteRequest::read_or(op, &mut r);
-    }
-    match read_multi_into(spare.take(), &mut r) {
-        Ok(MultiRequest::Writes(writes)) => Ok(WriteRequest::Multi(writes)),
-        Ok(MultiRequest::Reads(_)) | Err(BadMulti::Unreadable) => Err(Undecodable::Late),
-        Err(BadMulti::NullAcl) => Err(Undecodable::Early),
+    pub(super) fn accept_writes_again(&mut self) {
+        if let Role::Leading(leader) = &mut self.role
+            && std::mem::take(&mut leader.is_disk_full)
+        {
+            info!("There is room for the transaction log again: writes are accepted");
+        }
     }
 }

@@ -135,8 +135,7 @@ impl Core {
     /// this answer, so the fronts have to touch each session again when they next hear from it.
     pub(super) fn report(&mut self, zxid: Zxid) {
         self.options.reports.begin();
-        let touched: Vec<(SessionId, i32)> =
-            std::mem::take(&mut self.clients.touched).into_iter().collect();
+        let touched: Vec<(SessionId, i32)> = self.clients.take_touched().into_iter().collect();
         self.zab.answer_ping(zxid, &touched);
     }
 }
@@ -226,7 +225,7 @@ impl Core {
             }
         }
         if header.kind == OpCode::CLOSE_SESSION.0 {
-            self.clients.touched.remove(&session);
+            self.clients.untouch(session);
             let attached = self.clients.remove(session);
             // A client that has closed its session itself gets the reply before its connection is
             // closed.

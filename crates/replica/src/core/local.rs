@@ -6,7 +6,6 @@ use super::expiry::EXPIRY_WORK;
 use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::Origin;
 use crate::inbox::Item;
-use crate::refusals::Reason;
 use crate::request::{ConnId, Now, creates_ephemeral};
 use crate::sessions::Owner;
 use log::info;
@@ -25,7 +24,7 @@ impl Core {
         let is_taken = |id| {
             self.clients.connection(id).is_some()
                 || self.local.get(id).is_some()
-                || self.sessions.get(id).is_some()
+                || self.role.session(id).is_some()
                 || tree.session_timeout_ms(id).is_some()
         };
         let session = draw_session(&mut self.next_session, is_taken);
@@ -80,9 +79,9 @@ impl Core {
             return Some(origin);
         }
         if self.options.local_sessions == LocalSessions::Upgraded {
-            if self.is_disk_full {
+            if self.out_of_space() {
                 // The upgrade would need a transaction, so the session stays local.
-                self.log_refusal(now, session, Reason::DiskFull);
+                self.log_disk_full(now, session);
                 self.answer(ErrorCode::SYSTEM_ERROR, origin);
                 return None;
             }
@@ -92,7 +91,7 @@ impl Core {
             return Some(origin);
         }
         // A leader refuses it with a transaction, and a multi has an answer for each part.
-        if matches!(self.role, Role::Leading) || op == OpCode::MULTI {
+        if matches!(self.role, Role::Leading(_)) || op == OpCode::MULTI {
             return Some(origin);
         }
         self.answer(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION, origin);
@@ -108,8 +107,8 @@ impl Core {
         timeout_ms: i32,
     ) {
         match &self.role {
-            Role::Leading => {
-                self.sessions.open(
+            Role::Leading(_) => {
+                self.role.leading().sessions.open(
                     now.mono_ms,
                     session,
                     timeout_ms,
@@ -144,7 +143,7 @@ impl Core {
 
     /// Ends a slice of the local sessions whose time is up.
     pub(super) fn expire_local(&mut self, now: Now) {
-        let through_ms = now.mono_ms.min(self.heard_through_ms);
+        let through_ms = self.clock.expires_through_ms(now);
         for _ in 0..self.slices.slice.div_ceil(EXPIRY_WORK) {
             let Some((session, timeout_ms)) = self.local.next_expired(through_ms) else { return };
             self.counts.expired += 1;
@@ -159,10 +158,11 @@ impl Core {
 
     /// Returns the error for ephemeral nodes of this session, if it may have none. Only the
     /// transaction that closes a global session deletes its nodes everywhere.
+    #[inline]
     pub(super) fn refusal_of_ephemerals(&self, session: SessionId) -> Option<ErrorCode> {
         if self.options.local_sessions == LocalSessions::Off
             || session == SessionId::NONE
-            || self.sessions.get(session).is_some()
+            || self.role.session(session).is_some()
         {
             return None;
         }

@@ -11,7 +11,9 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `leading` | a leader, or a server alone: writes become transactions |
+//! | `role` | the roles, and the state that only a leader has |
+//! | `leading` | a leader, or a server alone: sessions, proposals and commits |
+//! | `preparer`, `ephemerals` | how a leader turns writes into transactions |
 //! | `learning` | a follower or observer: writes go to the leader |
 //! | `keeping` | clients and requests between two leaders |
 //! | `reading` | a member without a leader: only reads are served |
@@ -29,6 +31,7 @@
 mod clients;
 mod cxids;
 mod encoder;
+mod ephemerals;
 mod expiry;
 mod handing_over;
 mod in_flight;
@@ -39,9 +42,12 @@ mod keeping;
 mod leading;
 mod learning;
 mod local;
+mod outputs;
+mod preparer;
 mod reading;
 mod reloading;
 mod returning;
+mod role;
 mod turns;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
@@ -49,47 +55,27 @@ pub use turns::Slices;
 
 use self::clients::Clients;
 use self::cxids::Cxids;
-use self::encoder::Encoder;
-use self::expiry::Expiry;
+use self::expiry::SessionClock;
 use self::handing_over::Held;
 use self::in_flight::{Awaits, InFlight};
 use self::keeping::Keeping;
 use self::leading::LearnerRequest;
 use self::learning::Learning;
+use self::outputs::Outputs;
+use self::role::Role;
 use self::turns::Turns;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
-use crate::overlay::Overlay;
-use crate::prepare::{LENGTH_BYTES, OverQuota, refusal};
-use crate::refusals::Refusals;
-use crate::request::{ConnId, Now, SpareWrites, Write};
-use crate::sessions::{Ended, Session, SessionTracker};
+use crate::prepare::{OverQuota, refusal};
+use crate::request::{ConnId, Now, Write};
+use crate::sessions::SessionTracker;
 use bytes::Bytes;
-use log::info;
 use oxkeeper_auth::{Identity, Schemes};
-use oxkeeper_proto::collections::HashMap;
-use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant, txn};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ClientEvent, ConfigStep, Peer, RoleChange, Sid};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// What the server does for its clients.
-enum Role {
-    /// Looking for a leader: no clients are served.
-    Looking,
-    /// Looking for a leader for long: reads are served from the committed tree.
-    ReadOnly,
-    /// Elected leader whose tree is not up to date yet. What learners send meanwhile waits here.
-    Elected(Vec<LearnerRequest>),
-    /// Leader, or a server alone.
-    Leading,
-    /// Learner that has reconnected to the same leader, which may still carry out requests from the
-    /// old link.
-    Returning,
-    /// Follower or observer.
-    Learning(Learning),
-}
 
 /// The state machine. The [module](self) explains what to call when.
 pub struct Core {
@@ -97,10 +83,6 @@ pub struct Core {
     schemes: Arc<Schemes>,
     zab: Peer,
     role: Role,
-    /// Changes that are proposed but not applied.
-    overlay: Overlay,
-    /// Global sessions. Empty on learners, where the leader tracks them.
-    sessions: SessionTracker,
     /// Clients of a learner, and on a leader those kept over its election.
     clients: Clients,
     keeping: Keeping,
@@ -108,8 +90,6 @@ pub struct Core {
     dialect: Arc<crate::keeper::Dialect>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
-    /// Global sessions that have ended in this term, if local sessions are enabled.
-    ended: Ended,
     /// When reads are served if no leader is found before, milliseconds of the monotonic clock.
     read_only_at_ms: Option<u64>,
     next_session: SessionId,
@@ -121,30 +101,12 @@ pub struct Core {
     held: Vec<Held>,
     slices: Slices,
     turns: Turns,
-    expiry: Expiry,
-    /// See [`Core::set_heard_through`].
-    heard_through_ms: u64,
-    /// The part of [`Core::work`] that changes no znodes.
+    clock: SessionClock,
+    /// [`Core::work`], without the part that the current leader's preparer counts.
     work: u64,
-    refusals: Refusals,
-    /// Clients whose session is unknown. They get this answer when a quorum has confirmed this
-    /// leader.
-    denials: VecDeque<leading::Denial>,
-    /// Moment up to which pauses of this process have been added to the deadlines of sessions,
-    /// monotonic milliseconds.
-    postponed_until_ms: u64,
-    /// Bytes of ephemeral paths that each session may still add. Sessions without ephemeral nodes
-    /// have no entry.
-    ephemeral_budgets: HashMap<SessionId, usize>,
-    /// Those of these sessions that have at some time used most of their budget.
-    crowded: BTreeSet<SessionId>,
-    outputs: VecDeque<Output>,
-    /// Memory for the next commits.
-    spare: Vec<Commit>,
-    committed: VecDeque<(Zxid, Bytes)>,
-    spare_writes: SpareWrites,
-    encoder: Encoder,
-    is_disk_full: bool,
+    /// Writes that have exceeded a quota. Like the counters, they outlast a term.
+    over_quota: Vec<OverQuota>,
+    outputs: Outputs,
     /// See [`Core::check_acls_eagerly`].
     checks_eagerly: bool,
     counts: CoreCounts,
@@ -156,7 +118,7 @@ impl Core {
     /// starts with its full timeout.
     pub fn standalone(options: CoreOptions, schemes: Arc<Schemes>, tree: &Tree, now: Now) -> Self {
         let zab = Peer::standalone(Sid(i64::from(options.sid)), tree.last_zxid());
-        let mut core = Self::new(options, schemes, zab, tree, now);
+        let mut core = Self::new(options, schemes, zab, now);
         core.lead(now, tree);
         core
     }
@@ -170,43 +132,30 @@ impl Core {
         tree: &Tree,
         now: Now,
     ) -> Self {
-        let mut core = Self::new(options, schemes, zab, tree, now);
+        let mut core = Self::new(options, schemes, zab, now);
         core.poll_zab(now, tree);
         core
     }
 
-    fn new(options: CoreOptions, schemes: Arc<Schemes>, zab: Peer, tree: &Tree, now: Now) -> Self {
+    fn new(options: CoreOptions, schemes: Arc<Schemes>, zab: Peer, now: Now) -> Self {
         Self {
             zab,
             role: Role::Looking,
-            overlay: Overlay::new(tree),
-            sessions: SessionTracker::new(options.tick_ms),
             clients: Clients::default(),
             keeping: Keeping::default(),
             cxids: Cxids::default(),
             dialect: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
-            ended: Ended::default(),
             read_only_at_ms: None,
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
             slices: Slices::USUAL,
             turns: Turns::default(),
-            expiry: Expiry::default(),
-            heard_through_ms: u64::MAX,
+            clock: SessionClock::default(),
             work: 0,
-            refusals: Refusals::default(),
-            denials: VecDeque::new(),
-            postponed_until_ms: 0,
-            ephemeral_budgets: HashMap::default(),
-            crowded: BTreeSet::new(),
-            outputs: VecDeque::new(),
-            spare: Vec::new(),
-            committed: VecDeque::new(),
-            spare_writes: SpareWrites::default(),
-            encoder: Encoder::default(),
-            is_disk_full: false,
+            over_quota: Vec::new(),
+            outputs: Outputs::default(),
             checks_eagerly: false,
             counts: CoreCounts::default(),
             options,
@@ -230,18 +179,19 @@ impl Core {
     /// Frees the room that a burst of writes has left.
     pub fn shrink(&mut self, tree: &Tree) {
         self.forget_applied(tree);
-        self.overlay.shrink();
+        if let Role::Leading(leader) = &mut self.role {
+            leader.preparer.shrink();
+        }
         self.in_flight.shrink_to_fit();
-        self.outputs.shrink_to_fit();
-        self.spare.shrink_to_fit();
+        self.outputs.shrink();
     }
 }
 
 /// What the server shows and measures.
 impl Core {
-    /// Returns the global sessions, for `dump` and metrics.
-    pub fn sessions(&self) -> &SessionTracker {
-        &self.sessions
+    /// Returns the global sessions, which only a leader tracks.
+    pub fn sessions(&self) -> Option<&SessionTracker> {
+        Some(&self.role.leader()?.sessions)
     }
 
     /// Returns the local sessions, or `None` if they are not enabled.
@@ -256,18 +206,24 @@ impl Core {
 
     /// Counters since the start.
     pub fn counts(&self) -> CoreCounts {
-        let (changes_queued, changes_removed) = (self.overlay.queued, self.overlay.removed);
-        CoreCounts { changes_queued, changes_removed, peer: self.zab.counts(), ..self.counts }
+        let mut counts = CoreCounts { peer: self.zab.counts(), ..self.counts };
+        if let Some(leader) = self.role.leader() {
+            leader.preparer.add_counts_to(&mut counts);
+        }
+        counts
     }
 
     /// Removes and returns the writes that have exceeded a quota.
     pub fn take_over_quota(&mut self) -> Vec<OverQuota> {
-        std::mem::take(&mut self.overlay.over_quota)
+        if let Role::Leading(leader) = &mut self.role {
+            leader.preparer.move_over_quota_to(&mut self.over_quota);
+        }
+        std::mem::take(&mut self.over_quota)
     }
 
     /// Returns the number of requests without an answer.
     pub fn in_flight(&self) -> usize {
-        self.in_flight.len() + self.turns.count
+        self.in_flight.len() + self.turns.count()
     }
 
     /// Returns when the first of those requests arrived, if a client of this server waits for it,
@@ -279,10 +235,7 @@ impl Core {
     /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
     /// with the bytes that their paths take now, and the limit. Only a leader counts them.
     pub fn crowded_sessions(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
-        let most = self.full_ephemeral_budget();
-        self.crowded.iter().filter_map(move |session| {
-            Some((*session, most.saturating_sub(*self.ephemeral_budgets.get(session)?), most))
-        })
+        self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().crowded())
     }
 
     /// Returns the last assigned zxid.
@@ -301,8 +254,9 @@ impl Core {
     }
 
     /// Returns whether writes are refused because the disk is full.
+    #[inline]
     pub fn out_of_space(&self) -> bool {
-        self.is_disk_full
+        self.role.leader().is_some_and(|leader| leader.is_disk_full)
     }
 }
 
@@ -327,16 +281,14 @@ impl Core {
     /// Returns whether a tick has to go on with work that was begun.
     #[inline]
     pub fn has_work_left(&self, now_ms: u64) -> bool {
-        self.next_turn_ms().is_some()
-            || (self.expiry.is_on && self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms))
+        self.next_turn_ms().is_some() || self.has_expiries_left(now_ms)
     }
 
     /// Returns a count of the work since the start, of which a changed znode is about one. A caller
     /// with many inputs uses it to release the core in time.
     #[inline]
     pub fn work(&self) -> u64 {
-        // A create or delete changes the parent, too.
-        self.work + self.overlay.queued / 2
+        self.work + self.role.leader().map_or(0, |leader| leader.preparer.work())
     }
 
     /// Returns the next thing to do.
@@ -346,9 +298,8 @@ impl Core {
     }
 
     /// Takes the memory of an [`Output::Apply`] back, for the next one.
-    pub fn reuse(&mut self, mut commits: Vec<Commit>) {
-        commits.clear();
-        self.spare = commits;
+    pub fn reuse(&mut self, commits: Vec<Commit>) {
+        self.outputs.reuse(commits);
     }
 
     /// Handles something that has happened. `tree` is the committed state.
@@ -358,7 +309,7 @@ impl Core {
         } else {
             self.handle_in_turn(now, tree, input);
         }
-        if self.turns.count > 0 {
+        if self.turns.count() > 0 {
             self.end_turns(now, tree);
         }
     }
@@ -405,27 +356,28 @@ impl Core {
             Input::Detach { connection, session } => {
                 self.clients.detach(session, connection);
                 self.drop_held(session, connection);
-                self.cxids.resumed.remove(&connection);
+                self.cxids.forget(connection);
                 // The session's owner stays, so that an older write which is stuck at another
                 // server is still refused when it arrives.
-                self.sessions.leave(session, connection);
-                if mutant!(OwnerForgotten) {
-                    self.sessions.attach(session, None);
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.sessions.leave(session, connection);
+                    if mutant!(OwnerForgotten) {
+                        leader.sessions.attach(session, None);
+                    }
                 }
             }
             Input::StillOpen { connection } => self.still_open(now, tree, connection),
             Input::LogSynced { through } => {
-                self.turns.spent = 0;
+                self.turns.begin_slice();
                 self.log_synced(now, through);
             }
             Input::LogRefused { from } => self.withdraw(now, tree, from),
-            Input::SpaceIsBack => {
-                if self.is_disk_full {
-                    info!("There is room for the transaction log again: writes are accepted");
+            Input::SpaceIsBack => self.accept_writes_again(),
+            Input::Applied { through } => {
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.preparer.applied(through);
                 }
-                self.is_disk_full = false;
             }
-            Input::Applied { through } => self.overlay.applied(through),
             Input::Tick => {
                 self.expire(now, tree);
                 self.expire_local(now);
@@ -438,7 +390,7 @@ impl Core {
             }
             Input::Stalled { since_ms } => self.postpone_expiry(now, since_ms),
             Input::Reap { path, max_never_used_ms } => {
-                if matches!(self.role, Role::Leading) {
+                if matches!(self.role, Role::Leading(_)) {
                     self.reap(now, tree, &path, max_never_used_ms);
                 }
             }
@@ -470,12 +422,12 @@ impl Core {
     fn open_by_role(&mut self, now: Now, tree: &Tree, connection: ConnId, timeout_ms: i32) {
         match &self.role {
             Role::ReadOnly => self.open_local(now, tree, connection, timeout_ms),
-            Role::Leading | Role::Learning(_)
+            Role::Leading(_) | Role::Learning(_)
                 if self.options.local_sessions != LocalSessions::Off =>
             {
                 self.open_local(now, tree, connection, timeout_ms);
             }
-            Role::Leading => self.open_session(now, connection, timeout_ms),
+            Role::Leading(_) => self.open_session(now, connection, timeout_ms),
             Role::Learning(_) => self.forward_session(now, tree, connection, timeout_ms),
             Role::Looking | Role::Elected(_) | Role::Returning => {
                 self.hold_session_request(
@@ -496,10 +448,10 @@ impl Core {
     ) {
         match &self.role {
             Role::ReadOnly => self.reopen_read_only(now, tree, connection, session, timeout_ms),
-            Role::Leading | Role::Learning(_) if self.local.get(session).is_some() => {
+            Role::Leading(_) | Role::Learning(_) if self.local.get(session).is_some() => {
                 self.reopen_local(now, tree, connection, session, timeout_ms);
             }
-            Role::Leading => self.reopen_session(now, tree, connection, session, timeout_ms),
+            Role::Leading(_) => self.reopen_session(now, tree, connection, session, timeout_ms),
             Role::Learning(_) => self.revalidate(connection, session, timeout_ms),
             Role::Looking | Role::Elected(_) | Role::Returning => {
                 self.hold_session_request(
@@ -513,8 +465,8 @@ impl Core {
     fn write_by_role(&mut self, now: Now, tree: &Tree, write: Write) {
         match &self.role {
             Role::ReadOnly => self.close_read_only(write),
-            Role::Leading | Role::Learning(_) if self.must_wait(&write) => self.hold(write),
-            Role::Leading => self.write(now, tree, write),
+            Role::Leading(_) | Role::Learning(_) if self.must_wait(&write) => self.hold(write),
+            Role::Leading(_) => self.write(now, tree, write),
             Role::Learning(_) => self.forward(now, tree, write),
             Role::Looking | Role::Elected(_) | Role::Returning => self.hold(write),
         }
@@ -524,9 +476,9 @@ impl Core {
         if self.local.touch(now.mono_ms, session, timeout_ms) {
             return;
         }
-        match &self.role {
-            Role::Leading => {
-                self.sessions.touch(now.mono_ms, session, timeout_ms);
+        match &mut self.role {
+            Role::Leading(leader) => {
+                leader.sessions.touch(now.mono_ms, session, timeout_ms);
             }
             // Without a leader, for the first report to the next one.
             Role::Learning(_) | Role::Looking | Role::Elected(_) | Role::Returning => {
@@ -539,7 +491,7 @@ impl Core {
     /// Has a commit applied, together with those that came directly before it.
     #[inline]
     fn add_commit(&mut self, commit: Commit) {
-        next_commits(&mut self.outputs, &mut self.spare).push(commit);
+        self.outputs.commits().push(commit);
     }
 
     fn close(&mut self, connection: ConnId) {
@@ -590,7 +542,7 @@ impl Core {
     #[inline]
     fn poll_zab(&mut self, now: Now, tree: &Tree) {
         // After most writes of a standalone server there is nothing to do.
-        if self.zab.is_done() && matches!(self.role, Role::Leading) {
+        if self.zab.is_done() && matches!(self.role, Role::Leading(_)) {
             return self.answer_ready();
         }
         self.carry_out_zab(now, tree);
@@ -658,7 +610,7 @@ impl Core {
                 Role::Learning(_) | Role::Returning => sessions
                     .into_iter()
                     .for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms)),
-                Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading => {
+                Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading(_) => {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
@@ -689,7 +641,7 @@ impl Core {
 
     fn commit(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
         match &self.role {
-            Role::Leading => self.commit_own(now, zxid, payload),
+            Role::Leading(_) => self.commit_own(now, zxid, payload),
             Role::Learning(_)
             | Role::Looking
             | Role::ReadOnly
@@ -728,93 +680,9 @@ impl Core {
                 Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => return,
             };
             let Some(entry) = self.in_flight.pop_front() else { return };
-            self.apply(entry.origin, entry.closes, outcome);
+            debug_assert!(entry.closes.is_none(), "only a transaction closes a global session");
+            self.add_commit(Commit { outcome, origin: entry.origin, close: None });
         }
-    }
-
-    #[inline]
-    fn apply(&mut self, origin: Option<Origin>, closes: Option<SessionId>, outcome: Outcome) {
-        let mut close = None;
-        if let Some(session) = closes {
-            if self.options.local_sessions != LocalSessions::Off {
-                self.ended.note(session);
-            }
-            self.ephemeral_budgets.remove(&session);
-            self.crowded.remove(&session);
-            let connection = self
-                .sessions
-                .remove(session)
-                .and_then(|s: Session| s.connection())
-                .or_else(|| self.clients.remove(session));
-            // A client that has closed its session itself gets the reply before its connection is
-            // closed.
-            close = origin.as_ref().map(|origin| origin.connection).or(connection);
-        }
-        self.add_commit(Commit { outcome, origin, close });
-    }
-}
-
-/// Sessions.
-impl Core {
-    /// Postpones the expiry of all sessions by a pause of this process. What clients have sent
-    /// meanwhile is still unread. (Java expires them.)
-    fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
-        let ms = now.mono_ms.saturating_sub(since_ms.max(self.postponed_until_ms));
-        self.postponed_until_ms = now.mono_ms;
-        if ms > 0 && !(self.local.is_empty() && self.sessions.is_empty()) {
-            info!("Nothing was heard or done for {ms} ms: sessions live for as much longer");
-            self.local.postpone(ms);
-            self.sessions.postpone(ms);
-        }
-    }
-
-    /// Computes from the tree how many bytes of ephemeral paths each session may still add.
-    fn count_ephemerals(&mut self, tree: &Tree) {
-        self.ephemeral_budgets.clear();
-        self.crowded.clear();
-        let Some(most) = self.list_bytes() else { return };
-        for (session, _) in tree.ephemeral_owners() {
-            let (count, path_bytes) = tree.ephemerals_of(session);
-            let used = path_bytes + count * LENGTH_BYTES;
-            self.set_ephemeral_budget(session, most.saturating_sub(used));
-        }
-    }
-
-    fn set_ephemeral_budget(&mut self, session: SessionId, budget: usize) {
-        self.ephemeral_budgets.insert(session, budget);
-        if budget <= self.full_ephemeral_budget() / 5 {
-            self.crowded.insert(session);
-        }
-    }
-
-    /// Bytes of ephemeral paths that a session may have.
-    #[inline]
-    fn full_ephemeral_budget(&self) -> usize {
-        self.list_bytes().unwrap_or(usize::MAX)
-    }
-
-    /// Bytes of ephemeral paths that fit into the transaction which closes a session, beside its
-    /// header, count and digest. `None` if it lists no paths.
-    #[inline]
-    fn list_bytes(&self) -> Option<usize> {
-        let around = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
-        let bytes = (self.options.max_length as usize).saturating_sub(around);
-        self.options.close_session_txn.then_some(bytes)
-    }
-}
-
-/// Returns the list for the next commit: that of the last output, or a new one.
-#[inline]
-fn next_commits<'a>(
-    outputs: &'a mut VecDeque<Output>,
-    spare: &mut Vec<Commit>,
-) -> &'a mut Vec<Commit> {
-    if !matches!(outputs.back(), Some(Output::Apply(_))) {
-        outputs.push_back(Output::Apply(std::mem::take(spare)));
-    }
-    match outputs.back_mut() {
-        Some(Output::Apply(commits)) => commits,
-        _ => unreachable!("the last output is the list"),
     }
 }
 

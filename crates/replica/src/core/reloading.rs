@@ -1,7 +1,7 @@
 //! The core's part of a reload ([`crate::reload`]): sessions, their owners, and the deadlines by
 //! which clients have to be told.
 
-use super::{Core, LocalSessions, Output, Role};
+use super::{Core, LocalSessions, Role};
 use crate::inbox::Service;
 use crate::reload::{Busy, Connection, Serving, State, Tolerance, TrackedSession};
 use crate::request::{ConnId, Now};
@@ -39,11 +39,11 @@ impl Core {
             self.check_stopped(tree, serving)?;
         }
         let mut sessions: Vec<_> = tracked(now, &self.local, true).collect();
-        if serving == Serving::Alone {
-            sessions.extend(tracked(now, &self.sessions, false));
+        if let (Serving::Alone, Some(global)) = (serving, self.sessions()) {
+            sessions.extend(tracked(now, global, false));
         }
         sessions.sort_unstable_by_key(|session| session.id);
-        let mut heard: Vec<_> = self.clients.touched.iter().map(|(id, ms)| (*id, *ms)).collect();
+        let mut heard: Vec<_> = self.clients.touched().collect();
         heard.sort_unstable();
         Ok(State {
             stopped_ms: now.mono_ms,
@@ -51,7 +51,7 @@ impl Core {
             serving,
             last: self.zab.committed_milestone(),
             next_session: self.next_session,
-            cxid_counter: self.cxids.counter,
+            cxid_counter: self.cxids.counter(),
             sessions,
             heard,
             bars: Vec::new(),
@@ -68,7 +68,7 @@ impl Core {
             Role::Looking if self.clients.len() == 0 && self.local.is_empty() => {
                 Ok(Serving::Nobody)
             }
-            Role::Leading | Role::Learning(_) if !self.zab.is_handing_over() => {
+            Role::Leading(_) | Role::Learning(_) if !self.zab.is_handing_over() => {
                 let tenure = self.zab.tenure(now.mono_ms).ok_or(Busy::Election)?;
                 // With a fresh lease no output is held, and no lapse is left for a front to find.
                 let is_fresh = tenure.is_fresh(now.mono_ms);
@@ -77,7 +77,7 @@ impl Core {
             Role::Looking
             | Role::Elected(_)
             | Role::Returning
-            | Role::Leading
+            | Role::Leading(_)
             | Role::Learning(_) => Err(Busy::Election),
         }
     }
@@ -85,7 +85,7 @@ impl Core {
     fn check_stopped(&self, tree: &Tree, serving: Serving) -> Result<(), Busy> {
         // What a leader has proposed for other members is left in its log, like any tail. A
         // standalone server has nobody who would commit one.
-        let may_have_tail = serving != Serving::Alone && matches!(self.role, Role::Leading);
+        let may_have_tail = serving != Serving::Alone && matches!(self.role, Role::Leading(_));
         let is_in_flight = self.in_flight.iter().any(|it| it.origin.is_some() || !may_have_tail);
         if is_in_flight && !mutant!(ReloadedInFlight) {
             return Err(Busy::Requests);
@@ -108,14 +108,14 @@ impl Core {
         let session = connection.session;
         connection.since = self.clients.since(session).unwrap_or(self.zab.last_logged());
         connection.has_strayed = self.clients.has_strayed(session);
-        connection.is_resumed = self.cxids.resumed.contains(&id);
+        connection.is_resumed = self.cxids.is_resumed(id);
         if let (Serving::Member(tenure), None) = (state.serving, self.local.get(session)) {
             let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
             connection.deadline_ms = deadline_ms(tenure, state.stopped_ms, timeout_ms)
                 .min(tenure.confirmed_ms + self.zab.sync_limit_ms());
         }
         self.is_here(session, id)
-            || self.sessions.get(session).is_some_and(|known| known.connection() == Some(id))
+            || self.role.session(session).is_some_and(|known| known.connection() == Some(id))
     }
 }
 
@@ -133,7 +133,7 @@ impl Core {
         if state.next_session.server_id() == self.next_session.server_id() {
             self.next_session = self.next_session.max(state.next_session);
         }
-        self.cxids.counter = state.cxid_counter;
+        self.cxids.continue_from(state.cxid_counter);
         // Files with a hole, or with wrong digests, make another tree under the same zxid.
         let is_exact = tail.is_some()
             && tree.last_zxid() == state.last.zxid
@@ -152,7 +152,7 @@ impl Core {
                 }
                 self.zab.restore_tenure(tenure);
                 self.keep_reloaded(tenure);
-                self.clients.touched.extend(state.heard.iter().copied());
+                self.clients.restore_touched(state.heard.iter().copied().collect());
             }
             Serving::ReadOnly => {
                 (self.role, self.read_only_at_ms) = (Role::ReadOnly, None);
@@ -162,8 +162,7 @@ impl Core {
         }
         if state.serving != Serving::Alone {
             // The service with which a start begins would make the fronts close the connections.
-            self.outputs.retain(|output| !matches!(output, Output::Serve(_)));
-            self.outputs.push_back(Output::Serve(service));
+            self.outputs.replace_service(service);
         }
         self.restore_sessions(now, tree, &state.sessions);
         Some(service)
@@ -198,14 +197,14 @@ impl Core {
             let is_global = tree.session_timeout_ms(session.id).is_some();
             let tracker = match session.is_local {
                 true if has_local => &mut self.local,
-                false if is_global && self.zab.is_standalone() => &mut self.sessions,
+                false if is_global && self.zab.is_standalone() => &mut self.role.leading().sessions,
                 true | false => continue,
             };
             tracker.open(now.mono_ms, session.id, session.timeout_ms, None);
             tracker.renew(now.mono_ms, session.id, session.resumed_ms);
             tracker.defer(session.id, now.mono_ms + session.left_ms);
         }
-        self.postponed_until_ms = now.mono_ms;
+        self.clock.note_pause(now, now.mono_ms);
     }
 
     /// Returns whether a connection's session is still there for it.
@@ -230,13 +229,15 @@ impl Core {
                 self.clients.attach(session, id, connection.since, timeout_ms);
                 // The first report names all kept sessions, as after an election.
                 self.clients.touch(session, timeout_ms);
-                self.clients.strayed.extend(connection.has_strayed.then_some(session));
+                self.clients.restore_strayed(session, connection.has_strayed);
                 if tenure.base_ms == UNLIMITED {
                     self.keep_until(session, connection.deadline_ms);
                 }
             }
             Serving::Alone | Serving::ReadOnly | Serving::Nobody => {
-                self.sessions.attach(session, Some(Owner::Connection(id)));
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.sessions.attach(session, Some(Owner::Connection(id)));
+                }
             }
         }
     }

@@ -81,15 +81,24 @@ pub(super) struct Turns {
     /// The keys of `waiting`; the first has the next turn.
     order: VecDeque<ConnId>,
     /// Number of all inputs that wait.
-    pub count: usize,
+    count: usize,
     /// Since when some do, milliseconds of the monotonic clock.
     since_ms: u64,
     /// Weight of the heavy writes since the last tick or sync of the log.
-    pub spent: usize,
+    spent: usize,
     window: Window,
 }
 
 impl Turns {
+    #[inline]
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    pub fn begin_slice(&mut self) {
+        self.spent = 0;
+    }
+
     /// Takes the next input of the connection whose turn it is.
     fn next(&mut self) -> Option<Input> {
         let connection = self.order.pop_front()?;
@@ -158,7 +167,7 @@ impl Core {
 
     /// Handles one slice of the inputs that wait.
     pub(super) fn take_turns(&mut self, now: Now, tree: &Tree) {
-        self.turns.spent = 0;
+        self.turns.begin_slice();
         while self.turns.spent < self.slices.slice && self.next_turn_ms().is_some() {
             let Some(input) = self.turns.next() else { return };
             let weight = self.weight(tree, &input);
@@ -183,7 +192,7 @@ impl Core {
     }
 
     fn takes_writes(&self) -> bool {
-        matches!(self.role, Role::Leading | Role::Learning(_))
+        matches!(self.role, Role::Leading(_) | Role::Learning(_))
     }
 
     fn has_room(&self) -> bool {
@@ -206,8 +215,8 @@ impl Core {
     /// Drops the pending changes that the tree has by now. [`Input::Applied`] may come only after
     /// several transactions, which is too late for large ones.
     pub(super) fn forget_applied(&mut self, tree: &Tree) {
-        if matches!(self.role, Role::Leading) {
-            self.overlay.applied(tree.last_zxid());
+        if let Role::Leading(leader) = &mut self.role {
+            leader.preparer.applied(tree.last_zxid());
         }
     }
 

@@ -19,7 +19,7 @@ impl Views {
             && self.dispatcher.core().peer().role() != Role::Leading;
         let local = self.session_buckets(|core| core.local_sessions());
         if !is_learner {
-            let global = self.session_buckets(|core| Some(core.sessions()));
+            let global = self.session_buckets(|core| core.sessions());
             return SessionsView::Tracked { local, global: global.unwrap_or_default() };
         }
         let mut global = Vec::new();

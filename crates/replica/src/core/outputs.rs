@@ -1,0 +1,57 @@
+//! The queue of the core's outputs. Consecutive commits form one [`Output::Apply`].
+
+use super::Output;
+use crate::apply::Commit;
+use crate::inbox::Service;
+use std::collections::VecDeque;
+
+#[derive(Default)]
+pub(super) struct Outputs {
+    queue: VecDeque<Output>,
+    /// Memory for the next commits.
+    spare: Vec<Commit>,
+}
+
+impl Outputs {
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    #[inline]
+    pub fn push_back(&mut self, output: Output) {
+        self.queue.push_back(output);
+    }
+
+    #[inline]
+    pub fn pop_front(&mut self) -> Option<Output> {
+        self.queue.pop_front()
+    }
+
+    /// Returns the list for the next commit: that of the last output, or a new one.
+    #[inline]
+    pub fn commits(&mut self) -> &mut Vec<Commit> {
+        if !matches!(self.queue.back(), Some(Output::Apply(_))) {
+            self.queue.push_back(Output::Apply(std::mem::take(&mut self.spare)));
+        }
+        match self.queue.back_mut() {
+            Some(Output::Apply(commits)) => commits,
+            _ => unreachable!("the last output is the list"),
+        }
+    }
+
+    /// Announces a service in place of those that are still queued.
+    pub fn replace_service(&mut self, service: Service) {
+        self.queue.retain(|output| !matches!(output, Output::Serve(_)));
+        self.queue.push_back(Output::Serve(service));
+    }
+
+    pub fn reuse(&mut self, mut commits: Vec<Commit>) {
+        commits.clear();
+        self.spare = commits;
+    }
+
+    pub fn shrink(&mut self) {
+        self.queue.shrink_to_fit();
+        self.spare.shrink_to_fit();
+    }
+}

@@ -1,0 +1,298 @@
+//! Turns requests into transactions, and tracks what these will change until they are applied.
+
+use super::encoder::Encoder;
+use super::ephemerals::EphemeralBudgets;
+use super::{CoreCounts, CoreOptions};
+use crate::overlay::{OverQuota, Overlay};
+use crate::prepare::Preparation;
+use crate::refusals::{Reason, Refusals};
+use crate::request::{BadMulti, MultiRequest, Now, SpareWrites, WriteRequest, read_multi_into};
+use bytes::Bytes;
+use oxkeeper_auth::{Identity, Schemes};
+use oxkeeper_proto::records::{CreateSessionTxn, ErrorTxn, TxnHeader};
+use oxkeeper_proto::txn::{self, Txn};
+use oxkeeper_proto::{
+    ErrorCode, JuteError, OpCode, OpKind, Reader, Record as _, SessionId, WriteKind, Zxid,
+};
+use oxkeeper_tree::{Plan, Tree};
+use oxkeeper_zab::Peer;
+
+/// The header of the next transaction, and the settings under which it is prepared.
+pub(super) struct NextTxn<'a> {
+    pub now: Now,
+    pub zxid: Zxid,
+    pub session: SessionId,
+    pub cxid: i32,
+    pub options: &'a CoreOptions,
+    pub schemes: &'a Schemes,
+    pub peer: &'a Peer,
+}
+
+impl NextTxn<'_> {
+    #[inline]
+    fn header(&self, op: OpCode) -> TxnHeader {
+        let Self { now, zxid, session, cxid, .. } = *self;
+        TxnHeader { client_id: session.0, cxid, zxid: zxid.0, time: now.wall_ms, kind: op.0 }
+    }
+
+    fn error(&self, error: ErrorCode) -> Bytes {
+        let body = Txn::Error(ErrorTxn { err: error.0 });
+        txn::encode(&self.header(OpCode::ERROR), &body, None).into()
+    }
+}
+
+/// A write that is to become a transaction.
+pub(super) struct ClientWrite<'a> {
+    pub session: SessionId,
+    pub cxid: i32,
+    pub op: OpCode,
+    pub body: &'a [u8],
+    pub identities: &'a [Identity],
+}
+
+/// Why the body of a write cannot be decoded. The difference is when Java notices.
+enum Undecodable {
+    /// Before the write has a zxid: a client of this server gets the error without a transaction.
+    Early,
+    /// After that: the error is a transaction.
+    Late,
+}
+
+impl From<JuteError> for Undecodable {
+    fn from(_: JuteError) -> Self {
+        Undecodable::Early
+    }
+}
+
+pub(super) struct Preparer {
+    overlay: Overlay,
+    budgets: EphemeralBudgets,
+    encoder: Encoder,
+    spare_writes: SpareWrites,
+    refusals: Refusals,
+    /// Transactions begun in this term.
+    prepared: u64,
+    /// Znodes that recursive removals have visited in this term.
+    searched: u64,
+}
+
+/// Pending changes and counters.
+impl Preparer {
+    pub fn new(options: &CoreOptions, tree: &Tree) -> Self {
+        Self {
+            overlay: Overlay::new(tree),
+            budgets: EphemeralBudgets::new(options, tree),
+            encoder: Encoder::default(),
+            spare_writes: SpareWrites::default(),
+            refusals: Refusals::default(),
+            prepared: 0,
+            searched: 0,
+        }
+    }
+
+    /// Drops all pending changes, since their proposals are withdrawn.
+    pub fn reset(&mut self, options: &CoreOptions, tree: &Tree) {
+        self.overlay.reset(tree);
+        self.budgets = EphemeralBudgets::new(options, tree);
+    }
+
+    pub fn applied(&mut self, through: Zxid) {
+        self.overlay.applied(through);
+    }
+
+    pub fn session_closed(&mut self, session: SessionId) {
+        self.budgets.remove(session);
+    }
+
+    pub fn shrink(&mut self) {
+        self.overlay.shrink();
+    }
+
+    pub fn budgets(&self) -> &EphemeralBudgets {
+        &self.budgets
+    }
+
+    pub fn pending_ephemerals(&self, session: SessionId) -> usize {
+        self.overlay.creations_for(session)
+    }
+
+    /// Returns this term's part of [`Core::work`](super::Core::work).
+    #[inline]
+    pub fn work(&self) -> u64 {
+        // A create or delete changes the parent, too.
+        self.searched + self.overlay.queued / 2
+    }
+
+    #[inline]
+    pub fn add_counts_to(&self, counts: &mut CoreCounts) {
+        counts.prepared += self.prepared;
+        counts.changes_queued += self.overlay.queued;
+        counts.changes_removed += self.overlay.removed;
+    }
+
+    #[inline]
+    pub fn move_over_quota_to(&mut self, all: &mut Vec<OverQuota>) {
+        if !self.overlay.over_quota.is_empty() {
+            all.extend(std::mem::take(&mut self.overlay.over_quota));
+        }
+    }
+
+    /// Tells the operator of a refusal that ZooKeeper does not make.
+    pub fn log_refusal(&mut self, next: &NextTxn<'_>, reason: Reason) {
+        self.refusals.log(next.now.mono_ms, next.session, reason, next.options.max_length);
+    }
+}
+
+/// Transactions. Each method returns the payload, which the caller must propose.
+impl Preparer {
+    /// Returns the transaction of a write, or one with the error if the write is refused. `None`
+    /// for [`Undecodable::Early`].
+    #[inline(always)]
+    pub fn write(
+        &mut self,
+        next: &NextTxn<'_>,
+        tree: &Tree,
+        write: &ClientWrite<'_>,
+        refuses_ephemerals: Option<ErrorCode>,
+    ) -> Option<(Bytes, Option<Plan>)> {
+        let request =
+            read_write(write.op, write.body, next.options.max_length, &mut self.spare_writes);
+        let payload = match &request {
+            Ok(request) => self
+                .check(next, tree, request, write.identities, refuses_ephemerals)
+                .unwrap_or_else(|error| {
+                    self.overlay.roll_back();
+                    next.error(error)
+                }),
+            Err(Undecodable::Late) => self.error(next, ErrorCode::MARSHALLING_ERROR),
+            Err(Undecodable::Early) => return None,
+        };
+        if let Some(reason) = self.overlay.refusal.take() {
+            self.log_refusal(next, reason);
+        }
+        match request {
+            Ok(WriteRequest::Multi(writes)) => self.spare_writes.give_back(writes),
+            // A removal that fails changes nothing, and has taken its time all the same.
+            Ok(WriteRequest::Keeper(_)) => {
+                self.searched += std::mem::take(&mut self.overlay.searched)
+            }
+            _ => {}
+        }
+        Some((payload, self.overlay.take_plan(tree, write.op == OpCode::MULTI)))
+    }
+
+    #[inline(always)]
+    fn check(
+        &mut self,
+        next: &NextTxn<'_>,
+        tree: &Tree,
+        request: &WriteRequest<'_>,
+        identities: &[Identity],
+        refuses_ephemerals: Option<ErrorCode>,
+    ) -> Result<Bytes, ErrorCode> {
+        self.begin(next, request.txn_type());
+        let budget_before = self.budgets.left(next.session);
+        let mut budget = budget_before;
+        Preparation { identities, refuses_ephemerals, ..self.preparation(next, tree, &mut budget) }
+            .write(request)?;
+        // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
+        let Some(payload) = self.finish(next, next.options.max_length as usize) else {
+            self.overlay.refusal = Some(Reason::Transaction);
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        };
+        if budget != budget_before {
+            self.budgets.set(next.session, budget);
+        }
+        for (owner, cost) in self.overlay.freed.drain(..) {
+            self.budgets.refund(owner, cost);
+        }
+        Ok(payload)
+    }
+
+    pub fn open_session(&mut self, next: &NextTxn<'_>, time_out: i32) -> Bytes {
+        self.begin(next, OpCode::CREATE_SESSION);
+        CreateSessionTxn { time_out }.write(self.encoder.body());
+        self.finish(next, usize::MAX).expect("without a limit")
+    }
+
+    pub fn close_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
+        self.begin(next, OpCode::CLOSE_SESSION);
+        let list_bytes = self.budgets.limit();
+        self.preparation(next, tree, &mut 0).close_session(next.session, list_bytes);
+        self.finish(next, usize::MAX).expect("without a limit")
+    }
+
+    /// Returns `None` if the container or TTL node is no longer due.
+    pub fn reap(
+        &mut self,
+        next: &NextTxn<'_>,
+        tree: &Tree,
+        path: &str,
+        max_never_used_ms: i64,
+    ) -> Option<Bytes> {
+        self.begin(next, OpCode::DELETE_CONTAINER);
+        self.preparation(next, tree, &mut 0).reap(path, max_never_used_ms).ok()?;
+        self.finish(next, usize::MAX)
+    }
+
+    pub fn error(&mut self, next: &NextTxn<'_>, error: ErrorCode) -> Bytes {
+        self.begin(next, OpCode::ERROR);
+        next.error(error)
+    }
+
+    #[inline(always)]
+    fn begin(&mut self, next: &NextTxn<'_>, op: OpCode) {
+        self.prepared += 1;
+        self.overlay.begin(next.zxid);
+        self.encoder.begin(&next.header(op));
+    }
+
+    /// Returns the payload; `None` if it is longer than `max_length` bytes.
+    #[inline]
+    fn finish(&mut self, next: &NextTxn<'_>, max_length: usize) -> Option<Bytes> {
+        let digest = next.options.digest_enabled.then(|| self.overlay.digest());
+        self.encoder.finish(digest, max_length)
+    }
+
+    #[inline(always)]
+    fn preparation<'a>(
+        &'a mut self,
+        next: &NextTxn<'a>,
+        tree: &'a Tree,
+        ephemeral_budget: &'a mut usize,
+    ) -> Preparation<'a> {
+        Preparation {
+            tree,
+            overlay: &mut self.overlay,
+            schemes: next.schemes,
+            options: &next.options.prepare,
+            peer: next.peer,
+            zxid: next.zxid,
+            time_ms: next.now.wall_ms,
+            session: next.session,
+            identities: &[],
+            ephemeral_budget,
+            refuses_ephemerals: None,
+            out: self.encoder.body(),
+        }
+    }
+}
+
+/// Decodes the body of a write.
+#[inline]
+fn read_write<'a>(
+    op: OpCode,
+    body: &'a [u8],
+    max_length: i32,
+    spare: &mut SpareWrites,
+) -> Result<WriteRequest<'a>, Undecodable> {
+    let mut r = Reader::with_max_length(body, max_length);
+    if op.kind() != Some(OpKind::Write(WriteKind::Multi)) {
+        return WriteRequest::read_or(op, &mut r);
+    }
+    match read_multi_into(spare.take(), &mut r) {
+        Ok(MultiRequest::Writes(writes)) => Ok(WriteRequest::Multi(writes)),
+        Ok(MultiRequest::Reads(_)) | Err(BadMulti::Unreadable) => Err(Undecodable::Late),
+        Err(BadMulti::NullAcl) => Err(Undecodable::Early),
+    }
+}

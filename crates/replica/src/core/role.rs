@@ -1,0 +1,64 @@
+//! The role of a server, with the state that begins and ends with it.
+
+use super::expiry::Expiry;
+use super::leading::{Denial, LearnerRequest};
+use super::learning::Learning;
+use super::preparer::Preparer;
+use crate::sessions::{Ended, Session, SessionTracker};
+use bytes::Bytes;
+use oxkeeper_proto::{SessionId, Zxid};
+use std::collections::VecDeque;
+
+/// What the server does for its clients.
+pub(super) enum Role {
+    /// Looking for a leader: no clients are served.
+    Looking,
+    /// Looking for a leader for long: reads are served from the committed tree.
+    ReadOnly,
+    /// Elected leader whose tree is not up to date yet. What learners send meanwhile waits here.
+    Elected(Vec<LearnerRequest>),
+    /// Leader, or a server alone.
+    Leading(Box<Leader>),
+    /// Learner that has reconnected to the same leader, which may still carry out requests from the
+    /// old link.
+    Returning,
+    /// Follower or observer.
+    Learning(Learning),
+}
+
+/// The state of one term of a leader.
+pub(super) struct Leader {
+    pub preparer: Preparer,
+    /// Global sessions.
+    pub sessions: SessionTracker,
+    /// Global sessions that were closed in this term, if local sessions are enabled.
+    pub ended: Ended,
+    pub expiry: Expiry,
+    /// Answers that wait until a quorum has confirmed this leader, in order.
+    pub denials: VecDeque<Denial>,
+    /// Memory for the commits of one sync of the log.
+    pub committed: VecDeque<(Zxid, Bytes)>,
+    /// Only on a standalone server. A member cannot withdraw proposals, so it waits for space.
+    pub is_disk_full: bool,
+}
+
+impl Role {
+    #[inline]
+    pub fn leader(&self) -> Option<&Leader> {
+        if let Self::Leading(leader) = self { Some(leader) } else { None }
+    }
+
+    /// Returns the leader's state, for code that runs in no other role.
+    #[inline]
+    #[track_caller]
+    pub fn leading(&mut self) -> &mut Leader {
+        let Self::Leading(leader) = self else { unreachable!("only a leader calls this") };
+        leader
+    }
+
+    /// Returns a global session if this server leads.
+    #[inline]
+    pub fn session(&self, id: SessionId) -> Option<&Session> {
+        self.leader()?.sessions.get(id)
+    }
+}
