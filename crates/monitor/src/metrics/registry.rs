@@ -4,14 +4,16 @@
 //! addition. `srst` raises a generation number: each writer clears its own part before it records
 //! again, and readers skip parts that are behind.
 
+mod keyed;
 mod reading;
 mod recorder;
 
 pub use reading::{Distributions, Reading, ResponseSizes, SummaryReading};
 pub use recorder::{Batch, Recorder};
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
+use std::iter::once;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -26,7 +28,7 @@ use Ordering::{Acquire, Relaxed, Release};
 /// Values below this are only counted, each apart: nearly all are some milliseconds.
 const SMALL: usize = 16;
 
-/// Bound on the keys of a set in one thread; further keys are not recorded. Without it, clients
+/// Bound on the keys of a set; further keys are not recorded. Without it, clients
 /// could fill the memory by creating top-level znodes.
 const KEYS_MAX: usize = 4096;
 /// Longer keys are not recorded either. A key stays when its znode is deleted, and each answer
@@ -53,6 +55,7 @@ struct Shared {
     shards: Mutex<Vec<Arc<Shard>>>,
     /// Parts whose recorder has been dropped, for the next recorder.
     idle: Mutex<Vec<Arc<Shard>>>,
+    sets: [Mutex<keyed::Cells>; SummarySet::ALL.len()],
     counter_sets: [Mutex<BTreeMap<String, u64>>; CounterSet::ALL.len()],
     lasting: [AtomicU64; Lasting::COUNT],
     /// Every distribution keeps the buckets of its larger values, which only some need otherwise.
@@ -65,6 +68,16 @@ struct Shared {
 }
 
 impl Shared {
+    /// Returns the buckets of a distribution that keeps them.
+    #[inline]
+    fn detail(&self, detail: Detail) -> Detail {
+        if detail == Detail::Basic && self.keeps_all.load(Relaxed) {
+            Detail::Advanced
+        } else {
+            detail
+        }
+    }
+
     /// Returns whether a set with so many keys takes this new one.
     fn takes_key(&self, keys: usize, key: &str) -> bool {
         let has_room = keys < KEYS_MAX && key.len() <= LONGEST_KEY_BYTES;
@@ -141,6 +154,7 @@ impl Metrics {
             generation: AtomicU64::new(0),
             shards: Mutex::default(),
             idle: Mutex::default(),
+            sets: Default::default(),
             counter_sets: [const { Mutex::new(BTreeMap::new()) }; CounterSet::ALL.len()],
             lasting: [const { AtomicU64::new(0) }; Lasting::COUNT],
             keeps_all: AtomicBool::new(false),
@@ -179,6 +193,7 @@ impl Metrics {
     /// Resets everything but the [`Lasting`] counters, as `srst` does. Sets keep their keys.
     pub fn reset(&self) {
         self.shared.generation.fetch_add(ONE_RESET, Release);
+        SummarySet::ALL.iter().for_each(|set| self.shared.reset_set(*set));
         for counts in &self.shared.counter_sets {
             lock(counts).values_mut().for_each(|count| *count = 0);
         }
@@ -230,25 +245,13 @@ impl Metrics {
             }),
             sets: SummarySet::ALL
                 .iter()
-                .map(|set| {
-                    let mut by_key: BTreeMap<String, Vec<Arc<SummaryCell>>> = BTreeMap::new();
-                    for shard in &current {
-                        for (key, cell) in lock(&shard.sets[set.index()]).iter() {
-                            by_key.entry(key.to_string()).or_default().push(cell.clone());
-                        }
-                    }
-                    by_key
-                        .into_iter()
-                        .map(|(key, cells)| (key, merge(&mut cells.iter().map(|cell| &**cell))))
-                        .collect()
-                })
+                .map(|set| self.shared.read_set(*set, |cell| merge(&mut once(cell))))
                 .collect(),
         }
     }
 
     /// Merges the parts of all threads.
     pub fn read(&self) -> Reading {
-        self.shared.warn_of_left_out_keys();
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
         let current: Vec<&Shard> = shards
@@ -267,7 +270,7 @@ impl Metrics {
         let merge = |detail, cell: &dyn Fn(&Shard) -> &SummaryCell| {
             SummaryReading::merge(detail, current.iter().map(|shard| cell(shard)))
         };
-        Reading {
+        let reading = Reading {
             counters: Counter::ALL
                 .iter()
                 .map(|counter| {
@@ -280,7 +283,10 @@ impl Metrics {
                 .collect(),
             summary_sets: SummarySet::ALL
                 .iter()
-                .map(|set| read_set(*set, &shards, generation))
+                .map(|set| {
+                    let read = |cell: &SummaryCell| SummaryReading::merge(set.detail(), once(cell));
+                    self.shared.read_set(*set, read).into_iter().collect()
+                })
                 .collect(),
             counter_sets: self
                 .shared
@@ -299,7 +305,9 @@ impl Metrics {
                 .map(|shard| shard.response_sizes.load())
                 .fold(ResponseSizes::NONE, ResponseSizes::merge),
             lasting: std::array::from_fn(|index| self.shared.lasting[index].load(Relaxed)),
-        }
+        };
+        self.shared.warn_of_left_out_keys();
+        reading
     }
 }
 
@@ -307,12 +315,6 @@ impl Default for Metrics {
     fn default() -> Self {
         Self::new()
     }
-}
-
-/// Gives a recorder access to the cells of a set without the lock that readers take.
-struct Keys {
-    cells: HashMap<Arc<str>, Arc<SummaryCell>>,
-    last: Option<(Arc<str>, Arc<SummaryCell>)>,
 }
 
 /// The part of one writer. Aligned so that two parts share no cache line, which x86 fetches in
@@ -327,7 +329,7 @@ struct Shard {
     counters: [AtomicU64; Counter::ALL.len()],
     summaries: [SummaryCell; Summary::ALL.len()],
     stages: [SummaryCell; Stage::ALL.len()],
-    sets: [Mutex<HashMap<Arc<str>, Arc<SummaryCell>>>; SummarySet::ALL.len()],
+    sets: [Mutex<keyed::Backlog>; SummarySet::ALL.len()],
 }
 
 impl Shard {
@@ -367,9 +369,6 @@ impl Shard {
         self.counters.iter().for_each(|counter| counter.store(0, Relaxed));
         self.summaries.iter().for_each(SummaryCell::clear);
         self.stages.iter().for_each(SummaryCell::clear);
-        for set in &self.sets {
-            lock(set).values().for_each(|cell| cell.clear());
-        }
         self.generation.store(generation, Release);
     }
 }
@@ -490,30 +489,6 @@ fn bump(cell: &AtomicU64, amount: u64) {
 /// Ignores poisoning: each value is a number that is valid by itself.
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Sorts the keys, so that the output has a stable order.
-fn read_set(
-    set: SummarySet,
-    shards: &[Arc<Shard>],
-    generation: u64,
-) -> Vec<(String, SummaryReading)> {
-    let mut by_key: BTreeMap<Arc<str>, Vec<Arc<SummaryCell>>> = BTreeMap::new();
-    for shard in shards {
-        let current = is_same_reset(shard.generation.load(Acquire), generation);
-        for (key, cell) in lock(&shard.sets[set.index()]).iter() {
-            let cells = by_key.entry(key.clone()).or_default();
-            if current {
-                cells.push(cell.clone());
-            }
-        }
-    }
-    by_key
-        .into_iter()
-        .map(|(key, cells)| {
-            (key.to_string(), SummaryReading::merge(set.detail(), cells.iter().map(|cell| &**cell)))
-        })
-        .collect()
 }
 
 #[cfg(test)]
@@ -663,6 +638,7 @@ mod tests {
             recorder.observe_for(SummarySet::WritePerNamespace, &key, 1);
             metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, &key, 1);
         }
+        metrics.recorder().observe_for(SummarySet::WritePerNamespace, "of another thread", 1);
         let reading = metrics.read();
         assert_eq!(reading.summary_set(SummarySet::WritePerNamespace)[KEYS_MAX - 1].0, long[1]);
         let counts = reading.counter_set(CounterSet::QuotaExceededErrorPerNamespace);

@@ -7,7 +7,6 @@ use super::*;
 pub struct Recorder {
     pub(super) shared: Arc<Shared>,
     pub(super) shard: Arc<Shard>,
-    pub(super) keys: [RefCell<Keys>; SummarySet::ALL.len()],
     one_thread: PhantomData<Cell<()>>,
 }
 
@@ -19,16 +18,7 @@ impl Recorder {
             lock(&shared.shards).push(shard.clone());
             shard
         });
-        let keys = std::array::from_fn(|set| {
-            RefCell::new(Keys {
-                cells: lock(&shard.sets[set])
-                    .iter()
-                    .map(|(key, cell)| (key.clone(), cell.clone()))
-                    .collect(),
-                last: None,
-            })
-        });
-        Self { shared, shard, keys, one_thread: PhantomData }
+        Self { shared, shard, one_thread: PhantomData }
     }
 
     /// Returns what records several values at the same time for less.
@@ -59,44 +49,18 @@ impl Recorder {
         }
     }
 
-    /// Returns the buckets of a distribution that keeps them.
-    #[inline]
-    pub(super) fn detail(&self, detail: Detail) -> Detail {
-        if detail == Detail::Basic && self.shared.keeps_all.load(Relaxed) {
-            Detail::Advanced
-        } else {
-            detail
-        }
-    }
-
     /// Adds a value to the distribution of a key.
     pub fn observe_for(&self, set: SummarySet, key: &str, value: i64) {
         self.observe_times_for(set, key, value, 1);
     }
 
-    /// Adds a value so many times to the distribution of a key. The last key is found without a
-    /// search.
+    /// Adds a value so many times to the distribution of a key.
     pub fn observe_times_for(&self, set: SummarySet, key: &str, value: i64, times: u64) {
-        let shard = self.shard();
-        let mut keys = self.keys[set.index()].borrow_mut();
-        if let Some((last, cell)) = &keys.last
-            && **last == *key
-        {
-            return cell.observe(|| self.detail(set.detail()), value, times);
+        let mut backlog = lock(&self.shard.sets[set.index()]);
+        backlog.push(key, value, times);
+        if backlog.is_full() {
+            backlog.flush(&self.shared, set);
         }
-        let found = keys.cells.get_key_value(key).map(|(key, cell)| (key.clone(), cell.clone()));
-        let (key, cell) = match found {
-            Some(known) => known,
-            None if !self.shared.takes_key(keys.cells.len(), key) => return,
-            None => {
-                let new: (Arc<str>, _) = (Arc::from(key), Arc::new(SummaryCell::new()));
-                keys.cells.insert(new.0.clone(), new.1.clone());
-                lock(&shard.sets[set.index()]).insert(new.0.clone(), new.1.clone());
-                new
-            }
-        };
-        cell.observe(|| self.detail(set.detail()), value, times);
-        keys.last = Some((key, cell));
     }
 
     /// Counts an answered request and its latency.
@@ -175,7 +139,7 @@ impl Batch<'_> {
     pub fn observe_times(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
             self.shard.summaries[summary.index()].observe(
-                || self.recorder.detail(summary.detail()),
+                || self.recorder.shared.detail(summary.detail()),
                 value,
                 times,
             );
