@@ -47,6 +47,9 @@ use std::thread::Thread;
 pub const MOST_REACTORS: usize = 64;
 /// Bytes from the leader that may wait for this learner's disk.
 const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
+/// Replies of one batch that the applying thread sends for all sleeping reactors together. More
+/// would delay the next sync of the log for longer than waking the reactors does.
+const MAX_DIRECT_REPLIES: u32 = 4;
 /// The work of one hold of the core or the tree, in znodes.
 const SLICE: usize = Slices::USUAL.slice;
 
@@ -501,8 +504,9 @@ impl Dispatcher {
 
     /// Wakes the fronts in this bit set, whose inboxes have new items since `now`.
     fn wake(&self, now: Now, mut fronts: u64) {
+        let Some(share) = MAX_DIRECT_REPLIES.checked_div(fronts.count_ones()) else { return };
         while fronts != 0 {
-            self.reactors[fronts.trailing_zeros() as usize].serve_or_wake(now);
+            self.reactors[fronts.trailing_zeros() as usize].serve_or_wake(now, share as usize);
             fronts &= fronts - 1;
         }
     }

@@ -24,7 +24,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 pub trait RunningReactor: Send + Sync {
     /// Handles the items of the inbox on the calling thread. Returns false if the reactor has to
     /// be woken for them.
-    fn stand_in(&self, now: Now, handle: &ReactorHandle) -> bool;
+    fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
 
     /// Has the port for clients moved. Returns false if the reactor has too much to do.
     fn move_port(&self, address: SocketAddr) -> bool;
@@ -94,12 +94,11 @@ impl ReactorHandle {
         !unpoisoned(self.shared.inbox.lock()).is_empty()
     }
 
-    /// Has new items of the inbox handled: on this thread if they are few and the reactor sleeps,
-    /// else by waking it.
-    pub fn serve_or_wake(&self, now: Now) {
-        if self.wakeup.is_asleep()
-            && !self.reactor().is_some_and(|reactor| reactor.stand_in(now, self))
-        {
+    /// Has new items of the inbox handled: on this thread if they are at most `max_replies` replies
+    /// and the reactor sleeps, else by waking it.
+    pub fn serve_or_wake(&self, now: Now, max_replies: usize) {
+        let stand_in = |reactor: Arc<dyn RunningReactor>| reactor.stand_in(now, self, max_replies);
+        if self.wakeup.is_asleep() && (max_replies == 0 || !self.reactor().is_some_and(stand_in)) {
             self.wakeup.wake();
         }
     }

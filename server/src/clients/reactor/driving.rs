@@ -80,8 +80,8 @@ impl SharedReactor {
 }
 
 impl RunningReactor for SharedReactor {
-    fn stand_in(&self, now: Now, handle: &ReactorHandle) -> bool {
-        self.reactor.try_lock().is_ok_and(|mut reactor| reactor.stand_in(now, handle))
+    fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool {
+        self.reactor.try_lock().is_ok_and(|mut reactor| reactor.stand_in(now, handle, max_replies))
     }
 
     fn move_port(&self, address: SocketAddr) -> bool {

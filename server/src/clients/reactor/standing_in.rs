@@ -9,14 +9,16 @@ use oxkeeper_replica::front::Front;
 use oxkeeper_replica::inbox::Item;
 use oxkeeper_replica::request::Now;
 
-/// Most replies that another thread sends. More are worth waking the reactor.
-const MOST_REPLIES: usize = 4;
-
 impl Reactor {
     /// Does the work of this reactor's thread. It waits for no lock of the reactor, since the
     /// caller may be in a turn of another one. Returns false if the thread has to be woken after
     /// all.
-    pub(super) fn stand_in(&mut self, now: Now, handle: &ReactorHandle) -> bool {
+    pub(super) fn stand_in(
+        &mut self,
+        now: Now,
+        handle: &ReactorHandle,
+        max_replies: usize,
+    ) -> bool {
         // The thread may have woken, worked and be about to sleep again since the caller looked.
         // Then it would miss what is left to it here, but it will look at the inbox.
         if !handle.wakeup.is_asleep() {
@@ -24,7 +26,7 @@ impl Reactor {
         }
         let Ok(mut front) = handle.front.try_lock() else { return false };
         let are_few = |items: &[Item]| {
-            items.len() <= MOST_REPLIES
+            items.len() <= max_replies
                 && items.iter().all(|item| matches!(item, Item::Reply { .. }))
         };
         if !are_few(&unpoisoned(handle.shared.inbox.lock()).items) {
