@@ -80,6 +80,7 @@ fn run(
         reload::answer_check(request);
         return Ok(());
     }
+    oxkeeper_kernel::limit_arenas();
     oxkeeper_net::reserve_descriptors();
     let (reloader, mut heritage) = Reloader::begin(origin)?;
     request.content = heritage.as_mut().and_then(Heritage::take_content);

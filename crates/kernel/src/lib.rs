@@ -15,7 +15,7 @@ pub mod sockets;
 pub mod threads;
 
 pub use files::is_open_here_only;
-pub use memory::{provide_pages, return_freed_memory};
+pub use memory::{limit_arenas, provide_pages, return_freed_memory};
 
 use std::fs;
 use std::path::Path;
