@@ -5,10 +5,12 @@
 //! here, between these two. The front submits only reads with short replies (`flow/pipeline.rs`).
 
 mod keeper;
+mod watching;
 
 use self::keeper::{Entries, write_reply};
+use self::watching::Watching;
 use crate::frame;
-use crate::inbox::{Answered, ChangingWatches, FrontShared, Inbox, Item};
+use crate::inbox::{Answered, FrontShared, Inbox, Item};
 use crate::keeper::has_real_flags;
 use crate::meter::{Meter, note_write, note_writes};
 use crate::read::{Reading, WatchesAccess, end_multi};
@@ -110,8 +112,7 @@ const RECENT_LISTS: usize = 16;
 /// The fronts while a batch is applied. Only what the batch concerns is locked.
 struct Fronts<'a> {
     shared: &'a [Arc<FrontShared>],
-    /// The watches of those fronts that have any.
-    watches: Vec<(usize, ChangingWatches<'a>)>,
+    watching: Watching<'a>,
     /// The front that has got an item last, with its inbox.
     inbox: Option<(usize, MutexGuard<'a, Inbox>)>,
     /// Fronts with new items, one bit each.
@@ -143,10 +144,12 @@ impl ChangeSink for Fronts<'_> {
         }
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
-        for (index, watches) in &mut self.watches {
-            let (index, shared, touched, inbox, recent) =
-                (*index, self.shared, &mut self.touched, &mut self.inbox, &mut self.recent);
-            watches.fire(change, &mut |fired| {
+        let Self { shared, watching, inbox, touched, recent, .. } = self;
+        let mut fronts = watching.fronts_for(change);
+        while fronts != 0 {
+            let index = fronts.trailing_zeros() as usize;
+            fronts &= fronts - 1;
+            watching.lock(index, || *inbox = None).fire(change, &mut |fired| {
                 *touched |= 1 << index;
                 let counter = notified
                     .iter_mut()
@@ -169,7 +172,7 @@ impl ChangeSink for Fronts<'_> {
 
     #[inline]
     fn is_idle(&self) -> bool {
-        self.watches.is_empty() && self.closing.is_none()
+        self.watching.is_empty() && self.closing.is_none()
     }
 
     #[inline]
@@ -213,11 +216,9 @@ pub fn apply(
 ) -> Effects {
     let mut effects = Effects::default();
     let (ttl_before, keeper_flags_before) = (tree.ttl_changes(), tree.keeper_flags_changes());
-    let watched = fronts.iter().enumerate().filter(|(_, front)| front.is_watched());
-    let watches = watched.map(|(index, front)| (index, front.change_watches())).collect();
     let mut fronts = Fronts {
         shared: fronts,
-        watches,
+        watching: Watching::new(fronts),
         inbox: None,
         touched: 0,
         recent: Vec::new(),
@@ -438,14 +439,8 @@ fn run_parked(
     }
     let connection = origin.connection;
     let index = usize::from(connection.front);
-    if !fronts.watches.iter().any(|(locked, _)| *locked == index) {
-        // Watches are locked before an inbox.
-        fronts.inbox = None;
-        fronts.watches.push((index, fronts.shared[index].change_watches()));
-    }
-    let Fronts { shared, watches, inbox, touched, meter, .. } = fronts;
-    let (_, watches) =
-        watches.iter_mut().find(|(locked, _)| *locked == index).expect("they were locked");
+    let Fronts { shared, watching, inbox, touched, meter, .. } = fronts;
+    let watches = watching.lock(index, || *inbox = None);
     let (mut gaps, near) = (Vec::new(), RefCell::default());
     for parked in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
@@ -480,7 +475,9 @@ fn run_parked(
         inbox.items.extend(reading.excess.map(|excess| Item::Excess { connection, excess }));
         inbox.gaps.extend(gaps.drain(..));
     }
-    fronts.watches.retain(|(_, watches)| !watches.is_empty());
+    if !watches.is_empty() {
+        watching.activate(index);
+    }
 }
 
 fn answer(

@@ -4,11 +4,11 @@
 use crate::frame::Gap;
 use crate::request::ConnId;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
-use oxkeeper_tree::watches::Watches;
+use oxkeeper_tree::watches::{WatchIndex, Watches};
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 /// Which clients are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,6 +182,8 @@ pub struct FrontShared {
     /// Whether there are any. Watches are added while the tree is locked for reading, so a thread
     /// that changes the tree misses none.
     is_watched: AtomicBool,
+    /// See [`FrontShared::index_watches`].
+    index: OnceLock<Arc<WatchIndex>>,
     /// Queue of the front.
     pub inbox: Mutex<Inbox>,
 }
@@ -192,9 +194,24 @@ impl FrontShared {
         self.change_watches()
     }
 
-    /// See [`Watches::count_paths_in`].
-    pub fn count_paths_in(&self, census: std::sync::Arc<oxkeeper_tree::watches::PathCensus>) {
-        self.change_watches().count_paths_in(census);
+    /// Gives all fronts of a server, in the order of their numbers, one index of their watches.
+    /// Without it, each change is looked up in every front that has watches.
+    ///
+    /// # Panics
+    /// If a front has watches or an index already.
+    pub fn index_watches<'a>(fronts: impl ExactSizeIterator<Item = &'a Arc<Self>>) {
+        if fronts.len() > 1 {
+            let index = Arc::<WatchIndex>::default();
+            for (number, front) in (0..).zip(fronts) {
+                front.change_watches().join(index.clone(), number);
+                assert!(front.index.set(index.clone()).is_ok(), "a front has one index");
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn index(&self) -> Option<&WatchIndex> {
+        self.index.get().map(|index| &**index)
     }
 
     /// Locks the watches, to change them.

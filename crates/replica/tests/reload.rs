@@ -226,6 +226,7 @@ impl Server {
             local_sessions: local_sessions != LocalSessions::Off,
         };
         let shared: Vec<Arc<FrontShared>> = (0..fronts).map(|_| Arc::default()).collect();
+        FrontShared::index_watches(shared.iter());
         let in_flight = Arc::default();
         let front = |index: u16| {
             let (shared, options) = (shared[usize::from(index)].clone(), front_options.clone());

@@ -7,14 +7,15 @@
 //! The caller holds a lock that serving needs. So no call takes a time that grows with the number
 //! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_some`].
 
-mod census;
+mod index;
 mod reload;
 mod reports;
 
-pub use census::PathCensus;
+pub use index::WatchIndex;
 pub use reload::Kinds;
 pub use reports::{WatchSummary, cost_of_path};
 
+use self::index::Kind;
 use crate::apply::Change;
 use crate::id_set::IdSet;
 use crate::id_table::IdTable;
@@ -160,21 +161,17 @@ impl Watched {
         self.is_in(Table::Data, watcher) || self.is_in(Table::Child, watcher)
     }
 
-    fn has_data_watcher(&self) -> bool {
-        !self.data.is_empty()
-            || self
-                .persistent
-                .as_ref()
-                .is_some_and(|p| !p.data.is_empty() || !p.recursive.is_empty())
-    }
-
-    fn is_unwatched(&self) -> bool {
-        self.data.is_empty()
-            && self.child.is_empty()
-            && self
-                .persistent
-                .as_ref()
-                .is_none_or(|p| p.data.is_empty() && p.child.is_empty() && p.recursive.is_empty())
+    /// Returns whether the path has watchers, by [`Kind`].
+    #[inline]
+    fn kinds(&self) -> [bool; 3] {
+        let (data, child) = (!self.data.is_empty(), !self.child.is_empty());
+        let Some(lasting) = &self.persistent else { return [data, child, false] };
+        let recursive = !lasting.recursive.is_empty();
+        [
+            data || recursive || !lasting.data.is_empty(),
+            child || !lasting.child.is_empty(),
+            recursive,
+        ]
     }
 
     /// Collects all watchers in a table, in ascending order and each once.
@@ -246,16 +243,14 @@ pub struct Watches {
     watchers: Vec<PathsOf>,
     /// For each slot the generation of the last connection that has ended.
     closed: Vec<Option<u32>>,
-    /// Number of recursive watches.
-    recursive: usize,
     /// Number of pairs of path and watcher in the data table.
     data_watches: usize,
     /// Number of pairs of path and watcher in the child table.
     child_watches: usize,
-    /// Number of paths with a watcher in the data table.
-    data_paths: usize,
-    /// Counts these paths together with those of other fronts.
-    census: Option<Arc<PathCensus>>,
+    /// Numbers of watched paths, by [`Kind`].
+    path_counts: [usize; 3],
+    /// The index of all fronts, and the number of this one.
+    index: Option<(Arc<WatchIndex>, u8)>,
     /// See [`WatchSummary::connections`].
     listed_watchers: usize,
     /// Watchers of the present event, and those that have already got it. Their memory is reused.
@@ -272,14 +267,14 @@ impl Watches {
         Self::default()
     }
 
-    /// Counts the paths together with those of all others that have this census.
+    /// Lists all future paths in an index, under the number of this front.
     ///
     /// # Panics
-    /// If there are watches already.
-    pub fn count_paths_in(&mut self, census: Arc<PathCensus>) {
-        assert!(self.is_empty(), "a census begins before the first watch");
-        self.hasher = census.hasher;
-        self.census = Some(census);
+    /// If there are watches already, or the number is above 63.
+    pub fn join(&mut self, index: Arc<WatchIndex>, front: u8) {
+        assert!(self.is_empty() && u32::from(front) < u64::BITS);
+        self.hasher = index.hasher;
+        self.index = Some((index, front));
     }
 
     /// Returns whether there are no watches, so that changes need not be passed on.
@@ -308,14 +303,12 @@ impl Watches {
         let id = self.find_or_insert(path, hash);
         let watched = self.paths.get_mut(id);
         let was_in = watched.is_in(table, watcher);
-        let is_new_data_path = table == Table::Data && !watched.has_data_watcher();
+        let before = watched.kinds();
         if !watched.set_mut(table, mode).insert(watcher) {
             return false;
         }
-        self.recursive += usize::from(mode == Mode::PersistentRecursive);
-        if is_new_data_path {
-            self.data_paths += 1;
-            self.census.iter().for_each(|census| census.add(hash));
+        if watched.kinds() != before {
+            self.update_path(id, hash, before);
         }
         if was_in {
             return true;
@@ -392,15 +385,25 @@ impl Watches {
         id
     }
 
-    /// Updates the counts of paths after one has lost watchers, and removes it if it has none left.
-    /// `is_of_data` says whether it has lost any in the data table.
-    fn lost_watchers(&mut self, id: u32, hash: u64, is_of_data: bool) {
+    /// Updates the counts and the index after the watchers of a path have changed, and removes the
+    /// path if it has none left. `before` is what [`Watched::kinds`] returned before the change.
+    fn update_path(&mut self, id: u32, hash: u64, before: [bool; 3]) {
         let watched = self.paths.get_mut(id);
-        if is_of_data && !watched.has_data_watcher() {
-            self.data_paths -= 1;
-            self.census.iter().for_each(|census| census.remove(hash));
+        let after = watched.kinds();
+        for (at, kind) in Kind::ALL.into_iter().enumerate() {
+            if before[at] == after[at] {
+                continue;
+            }
+            let count = &mut self.path_counts[at];
+            *count = if after[at] { *count + 1 } else { *count - 1 };
+            let Some((index, front)) = &self.index else { continue };
+            if after[at] {
+                index.add(*front, kind, &watched.path, hash, *count == 1);
+            } else {
+                index.remove(*front, kind, &watched.path, hash, *count == 0);
+            }
         }
-        if watched.is_unwatched() {
+        if after == [false; 3] {
             (watched.path, watched.persistent) = Default::default();
             self.table.remove(hash, id);
             self.free.push(id);
@@ -446,7 +449,7 @@ impl Watches {
     /// Removes a watcher's watches of these kinds from a path. Returns whether there were any, by
     /// [`Table`].
     fn take_all(&mut self, id: u32, watcher: u32, kinds: &[(Table, &[Mode])]) -> [bool; 2] {
-        let mut is_removed = [false; 2];
+        let (mut is_removed, before) = ([false; 2], self.paths.get(id).kinds());
         for (table, modes) in kinds {
             for mode in *modes {
                 is_removed[*table as usize] |= self.take(id, watcher, *table, *mode);
@@ -459,7 +462,7 @@ impl Watches {
             own.forget(id);
         }
         if is_removed.contains(&true) {
-            self.lost_watchers(id, self.hash(&watched.path), is_removed[Table::Data as usize]);
+            self.update_path(id, self.hash(&watched.path), before);
         }
         is_removed
     }
@@ -475,7 +478,6 @@ impl Watches {
         }
         watched.set_mut(table, mode).remove(watcher);
         let is_still_in = watched.is_in(table, watcher);
-        self.recursive -= usize::from(mode == Mode::PersistentRecursive);
         if !is_still_in {
             *self.count_mut(table) -= 1;
             self.watchers[watcher as usize].counts[table as usize] -= 1;
@@ -593,6 +595,7 @@ impl Watches {
         if let Some(id) = self.table.find(hash, |id| &*self.paths.get(id).path == path) {
             let watched = self.paths.get_mut(id);
             watched.watchers(table, &mut self.fired);
+            let before = watched.kinds();
             let once = std::mem::take(watched.set_mut(table, Mode::Standard));
             if !once.is_empty() {
                 let mut removed = 0;
@@ -603,10 +606,10 @@ impl Watches {
                     }
                 }
                 *self.count_mut(table) -= removed;
-                self.lost_watchers(id, hash, table == Table::Data);
+                self.update_path(id, hash, before);
             }
         }
-        if table == Table::Data && self.recursive > 0 {
+        if table == Table::Data && self.path_counts[Kind::Descendants as usize] > 0 {
             let mut above = path;
             while above.len() > 1 {
                 above = parent(above);
@@ -672,7 +675,7 @@ impl Watches {
 
 /// Returns the path of the parent. That of "/" is "/".
 fn parent(path: &str) -> &str {
-    match path.rfind('/') {
+    match path.bytes().rposition(|byte| byte == b'/') {
         Some(0) | None => "/",
         Some(at) => &path[..at],
     }

@@ -4,7 +4,7 @@
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, SetDataTxn, SetWatches2, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{EventType, Zxid, acl};
-use oxkeeper_tree::watches::{CatchUp, Fired, Mode, PathCensus, Table, WatcherType, Watches};
+use oxkeeper_tree::watches::{CatchUp, Fired, Mode, Table, WatchIndex, WatcherType, Watches};
 use oxkeeper_tree::{Change, NoopSink, Tree, TreeOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -128,10 +128,10 @@ fn random_watches_fire_as_in_the_model() {
         let mut listed = BTreeSet::new();
         // Another front watches one of the same paths and one of its own.
         let others: &[&str] = if seed % 3 == 0 { &[] } else { &["/a/b", "/other"] };
-        let (census, mut other) = (Arc::new(PathCensus::default()), Watches::new());
+        let (index, mut other) = (Arc::new(WatchIndex::default()), Watches::new());
         if !others.is_empty() {
-            watches.count_paths_in(census.clone());
-            other.count_paths_in(census);
+            watches.join(index.clone(), 0);
+            other.join(index, 1);
         }
         for path in others {
             other.add(path, 0, Mode::Standard, Table::Data);
@@ -440,7 +440,7 @@ fn a_watcher_of_many_paths_keeps_its_active_watches() {
 #[test]
 fn many_watches_are_listed_and_removed_in_slices() {
     let mut watches = Watches::new();
-    watches.count_paths_in(Arc::default());
+    watches.join(Arc::default(), 0);
     let long = "x".repeat(6400);
     for number in 0..20_000 {
         let name = if number % 10 == 0 { &long } else { "" };
@@ -466,4 +466,42 @@ fn many_watches_are_listed_and_removed_in_slices() {
         assert_eq!(watches.remove_some(3, 1000), left == 0);
         assert_eq!((watches.watch_count(), watches.summary().paths), (left * 1000, left * 1000));
     }
+}
+
+#[test]
+fn the_index_names_exactly_the_fronts_with_events() {
+    let (index, acl) = (Arc::new(WatchIndex::default()), &acl::open());
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut fronts = [0, 1, 40, 63].map(|number| {
+        let mut watches = Watches::new();
+        watches.join(index.clone(), number);
+        (number, watches)
+    });
+    let mut seen = BTreeSet::new();
+    for _ in 0..20_000 {
+        let path = ["/", "/a", "/a/b", "/a/b/c", "/a/d", "/e"][rng.usize(..6)];
+        let (watches, watcher) = (&mut fronts[rng.usize(..4)].1, rng.u32(..2));
+        match rng.u8(..7) {
+            0 | 1 => _ = watches.add(path, watcher, MODES[rng.usize(..3)], Table::Data),
+            2 => _ = watches.add(path, watcher, MODES[rng.usize(..2)], Table::Child),
+            3 => _ = watches.remove(path, watcher, TYPES[rng.usize(..5)]),
+            4 => _ = watches.remove_some(watcher, 3),
+            _ => {
+                let change = match rng.u8(..3) {
+                    0 => Change::Created { path, acl, parent_acl: acl },
+                    1 => Change::Deleted { path, acl, parent_acl: acl },
+                    _ => Change::DataChanged { path: path.trim_end_matches('/'), acl },
+                };
+                let (named, mut fired) = (index.fronts_for(&change), 0);
+                for (number, watches) in &mut fronts {
+                    watches.fire(&change, &mut |_| fired |= 1 << *number);
+                }
+                assert_eq!(named, fired, "{path}");
+                seen.insert(named);
+            }
+        }
+        let watching = fronts.iter().map(|(at, watches)| u64::from(!watches.is_empty()) << at);
+        assert_eq!(index.watching_fronts(), watching.sum::<u64>());
+    }
+    assert_eq!(seen.len(), 16, "every set of fronts occurs");
 }

@@ -195,7 +195,9 @@ impl Reactors {
             Reactor { front, shared, outputs: Outputs::new(Ledger::new(&options.limits.unsent)) }
         };
         let count = strain.as_ref().map_or(DEFAULT_FRONTS, |strain| strain.fronts);
-        Self { all: (0..count).map(reactor).collect(), strain }
+        let all: Vec<_> = (0..count).map(reactor).collect();
+        FrontShared::index_watches(all.iter().map(|reactor| &reactor.shared));
+        Self { all, strain }
     }
 
     /// Returns the number of reactors.

@@ -26,6 +26,7 @@ use crate::tls;
 use oxkeeper_kernel::huge_pages;
 use oxkeeper_net::mio::Poll;
 use oxkeeper_replica::front::FrontOptions;
+use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
 use std::sync::{Arc, Weak, mpsc};
 
@@ -62,7 +63,7 @@ pub fn open_reactors(
     };
     let (reactors, polls): (Vec<_>, _) =
         (0..count).map(open).collect::<std::io::Result<_>>().map_err(Failure::of("epoll"))?;
-    crate::operator::count_paths_together(&reactors);
+    FrontShared::index_watches(reactors.iter().map(|reactor| &reactor.shared));
     Ok((reactors, polls))
 }
 

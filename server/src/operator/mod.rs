@@ -14,5 +14,3 @@ pub mod on_call;
 pub mod ports;
 mod slices;
 mod views;
-
-pub use views::count_paths_together;

@@ -9,7 +9,6 @@ mod sessions;
 mod watches;
 
 pub use connections::connections_of;
-pub use watches::count_paths_together;
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;

@@ -1,36 +1,75 @@
-//! Counts the distinct paths that several fronts watch together.
+//! Maps each watched path to the fronts that watch it, so that a change is looked up once and not
+//! in every front.
 //!
-//! Each front stores its own paths, so the sum of their numbers counts a path twice that clients of
-//! two fronts watch. A front therefore reports here when a path gets its first watcher in the data
-//! table, and when it loses its last one. Further watchers of the same path cost nothing.
+//! A front reports here when a path gets its first watcher of a [`Kind`], and when it loses its
+//! last one. Further watchers of the same path cost nothing.
 //!
-//! A path is represented by its 64-bit hash, which takes about 12 bytes. Among ten million paths,
-//! two are taken for one with a probability of 3 in a million, and only the count is affected.
+//! A path is represented by 62 bits of its hash, which takes about 12 bytes, or 36 if several
+//! fronts watch it. A collision makes `wchs` count one path less, and has a front searched in vain.
+//! It never hides a watch.
+//!
+//! Watches are added under the tree's read lock and fired under its write lock, which orders the
+//! relaxed accesses here. Removals may race with a lookup; that too only costs a search.
 
+use super::{hash, parent};
+use crate::apply::Change;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use std::collections::hash_map::Entry;
 use std::hash::{Hash, Hasher};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Smaller tables do not shrink.
-const SMALL_CAPACITY: usize = 64;
+const MIN_CAPACITY: usize = 64;
+/// In place of a front's number: see [`Paths::sets`].
+const SEVERAL: u8 = u8::MAX;
+const LENGTH_CLASSES: usize = 128;
 
-/// The paths in the data tables of several [`Watches`](super::Watches). Its locks are taken last.
-#[derive(Debug)]
-pub struct PathCensus {
-    pub(super) hasher: Seeded,
-    /// One for each value of a hash's first byte, so that fronts seldom wait for each other, and a
-    /// table that grows moves only a small part of the paths.
-    shards: [Shard; 256],
+/// Which changes concern a path. A recursive watch lists its path under `Data`, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Data,
+    Child,
+    Descendants,
 }
 
-/// The number of fronts that watch each path. A server has at most 64.
+impl Kind {
+    pub const ALL: [Self; 3] = [Self::Data, Self::Child, Self::Descendants];
+}
+
+/// The paths of up to 64 [`Watches`](super::Watches). A set of fronts has one bit for each. The
+/// locks of the index are taken last.
+#[derive(Debug)]
+pub struct WatchIndex {
+    pub(super) hasher: Seeded,
+    /// The fronts that have any path, by [`Kind`].
+    active: [AtomicU64; 3],
+    /// Numbers of recursively watched paths by their length, which rules out most ancestors of a
+    /// changed znode without hashing them.
+    recursive_lengths: [AtomicU32; LENGTH_CLASSES],
+    /// One for each value of a hash's first byte, so that fronts seldom wait for each other, and a
+    /// table that grows moves only a small part of the paths.
+    shards: Box<[Shard]>,
+}
+
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Shard(Mutex<HashMap<Key, u8>>);
+struct Shard(Mutex<Paths>);
 
-/// The other seven bytes of a hash, which make an entry of eight.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
+struct Paths {
+    /// The front that watches each path, or [`SEVERAL`].
+    fronts: HashMap<Key, u8>,
+    /// The fronts of the paths that have had several.
+    sets: HashMap<Key, u64>,
+    /// One entry for each further path that a front has under the same key.
+    collisions: Vec<(Key, u8)>,
+    /// Number of keys of [`Kind::Data`].
+    data_count: usize,
+}
+
+/// The rest of a hash, and the [`Kind`]. With a front's number it makes an entry of eight bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key([u8; 7]);
 
 impl Hash for Key {
@@ -42,41 +81,168 @@ impl Hash for Key {
     }
 }
 
-impl Default for PathCensus {
+impl Default for WatchIndex {
     fn default() -> Self {
-        Self { hasher: Seeded::default(), shards: std::array::from_fn(|_| Shard::default()) }
-    }
-}
-
-impl PathCensus {
-    pub(super) fn count(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().len()).sum()
-    }
-
-    pub(super) fn add(&self, hash: u64) {
-        let [shard, key @ ..] = hash.to_le_bytes();
-        *self.shards[usize::from(shard)].lock().entry(Key(key)).or_default() += 1;
-    }
-
-    pub(super) fn remove(&self, hash: u64) {
-        let [shard, key @ ..] = hash.to_le_bytes();
-        let mut paths = self.shards[usize::from(shard)].lock();
-        let Entry::Occupied(mut fronts) = paths.entry(Key(key)) else {
-            unreachable!("a front removes only paths that it has added")
-        };
-        *fronts.get_mut() -= 1;
-        if *fronts.get() == 0 {
-            fronts.remove();
-            let left = paths.len();
-            if paths.capacity() > SMALL_CAPACITY.max(left * 8) {
-                paths.shrink_to(left * 2);
-            }
+        Self {
+            hasher: Seeded::default(),
+            active: Default::default(),
+            recursive_lengths: [const { AtomicU32::new(0) }; LENGTH_CLASSES],
+            shards: (0..=u8::MAX).map(|_| Shard::default()).collect(),
         }
     }
 }
 
+impl WatchIndex {
+    /// Returns the fronts that have any watch.
+    #[inline]
+    pub fn watching_fronts(&self) -> u64 {
+        self.active(Kind::Data) | self.active(Kind::Child)
+    }
+
+    /// Returns the fronts in which [`Watches::fire`](super::Watches::fire) has events for a change.
+    pub fn fronts_for(&self, change: &Change<'_>) -> u64 {
+        let children = |path| self.find(Kind::Child, path);
+        let (mut path, mut fronts) = match *change {
+            Change::Created { path, .. } => (path, children(parent(path))),
+            Change::Deleted { path, .. } => (path, children(parent(path)) | children(path)),
+            Change::DataChanged { path: "", .. } => ("/", 0),
+            Change::DataChanged { path, .. } => (path, 0),
+        };
+        fronts |= self.find(Kind::Data, path);
+        let recursive = self.active(Kind::Descendants);
+        while path.len() > 1 && recursive & !fronts != 0 {
+            path = parent(path);
+            if self.recursive_count(path).load(Relaxed) > 0 {
+                fronts |= self.find(Kind::Descendants, path);
+            }
+        }
+        fronts
+    }
+
+    /// Returns the number of distinct paths in the data tables.
+    pub(super) fn data_paths(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().data_count).sum()
+    }
+
+    /// `is_first`: the front has no other path of this kind.
+    pub(super) fn add(&self, front: u8, kind: Kind, path: &str, hash: u64, is_first: bool) {
+        if is_first {
+            self.active[kind as usize].fetch_or(1 << front, Relaxed);
+        }
+        if kind == Kind::Descendants {
+            self.recursive_count(path).fetch_add(1, Relaxed);
+        }
+        let (mut paths, key) = self.locate(kind, hash);
+        if paths.add(key, front) && kind == Kind::Data {
+            paths.data_count += 1;
+        }
+    }
+
+    /// `is_last`: the front has no other path of this kind.
+    pub(super) fn remove(&self, front: u8, kind: Kind, path: &str, hash: u64, is_last: bool) {
+        if is_last {
+            self.active[kind as usize].fetch_and(!(1 << front), Relaxed);
+        }
+        if kind == Kind::Descendants {
+            self.recursive_count(path).fetch_sub(1, Relaxed);
+        }
+        let (mut paths, key) = self.locate(kind, hash);
+        if paths.remove(key, front) && kind == Kind::Data {
+            paths.data_count -= 1;
+        }
+    }
+
+    #[inline]
+    fn active(&self, kind: Kind) -> u64 {
+        self.active[kind as usize].load(Relaxed)
+    }
+
+    fn recursive_count(&self, path: &str) -> &AtomicU32 {
+        &self.recursive_lengths[path.len() % LENGTH_CLASSES]
+    }
+
+    fn find(&self, kind: Kind, path: &str) -> u64 {
+        if self.active(kind) == 0 {
+            return 0;
+        }
+        let (paths, key) = self.locate(kind, hash(&self.hasher, path));
+        paths.get(key)
+    }
+
+    fn locate(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
+        let [shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
+        (self.shards[usize::from(shard)].lock(), Key(key))
+    }
+}
+
 impl Shard {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, u8>> {
+    fn lock(&self) -> MutexGuard<'_, Paths> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Paths {
+    fn get(&self, key: Key) -> u64 {
+        match self.fronts.get(&key) {
+            None => 0,
+            Some(&SEVERAL) => self.sets[&key],
+            Some(front) => 1 << front,
+        }
+    }
+
+    /// Returns whether the key is new.
+    fn add(&mut self, key: Key, front: u8) -> bool {
+        let before = match self.fronts.entry(key) {
+            Entry::Occupied(mut entry) => entry.insert(SEVERAL),
+            Entry::Vacant(entry) => {
+                entry.insert(front);
+                return true;
+            }
+        };
+        let set = self.sets.entry(key).or_insert_with(|| 1 << before);
+        if *set & 1 << front != 0 {
+            self.collisions.push((key, front));
+        }
+        *set |= 1 << front;
+        false
+    }
+
+    /// Returns whether the key is gone.
+    fn remove(&mut self, key: Key, front: u8) -> bool {
+        if let Some(at) = self.collisions.iter().position(|other| *other == (key, front)) {
+            self.collisions.swap_remove(at);
+            return false;
+        }
+        debug_assert!(self.get(key) & 1 << front != 0, "a front removes only its own paths");
+        if let Some(set) = self.sets.get_mut(&key) {
+            *set &= !(1 << front);
+            if *set != 0 {
+                return false;
+            }
+            remove_and_shrink(&mut self.sets, key);
+        }
+        remove_and_shrink(&mut self.fronts, key);
+        true
+    }
+}
+
+fn remove_and_shrink<V>(map: &mut HashMap<Key, V>, key: Key) {
+    map.remove(&key);
+    if map.capacity() > MIN_CAPACITY.max(map.len() * 8) {
+        map.shrink_to(map.len() * 2);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hash_collision_hides_no_watch() {
+        let (mut paths, key) = (Paths::default(), Key([7; 7]));
+        assert_eq!([1, 1, 2].map(|front| paths.add(key, front)), [true, false, false]);
+        let left = [1, 2, 1].map(|front| (paths.remove(key, front), paths.get(key)));
+        assert_eq!(left, [(false, 0b110), (false, 0b010), (true, 0)]);
+        assert!(paths.sets.is_empty() && paths.collisions.is_empty());
     }
 }

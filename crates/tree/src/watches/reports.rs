@@ -1,7 +1,7 @@
 //! What operators ask about watches. Counts are kept up to date, and lists are read in slices,
 //! between which the caller may release its lock.
 
-use super::{Mode, Table, Watches};
+use super::{Kind, Mode, Table, Watches};
 use crate::id_set::IdSet;
 
 /// Counts for `wchs`. As in Java they cover the data table only.
@@ -10,7 +10,7 @@ pub struct WatchSummary {
     /// Number of watchers. As in Java, one whose watches have all fired still counts, and one that
     /// has removed its last watch does not.
     pub connections: usize,
-    /// Number of watched paths: those of all fronts that share a [census](super::PathCensus).
+    /// Number of watched paths: those of all fronts that share an [index](super::WatchIndex).
     pub paths: usize,
     /// Number of pairs of a watcher and a path.
     pub watches: usize,
@@ -26,7 +26,10 @@ impl Watches {
     pub fn summary(&self) -> WatchSummary {
         WatchSummary {
             connections: self.listed_watchers,
-            paths: self.census.as_ref().map_or(self.data_paths, |census| census.count()),
+            paths: match &self.index {
+                Some((index, _)) => index.data_paths(),
+                None => self.path_counts[Kind::Data as usize],
+            },
             watches: self.data_watches,
         }
     }

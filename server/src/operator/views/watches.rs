@@ -1,25 +1,15 @@
 //! The watches of all fronts: their counts, and lists that are read in slices.
 
 use super::{Views, connections_of};
-use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::operator::slices;
 use oxkeeper_monitor::four_letter::{Entry, Listing, WatchSummary};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::ConnectionInfo;
-use oxkeeper_tree::watches::{PathCensus, Watches, cost_of_path};
+use oxkeeper_tree::watches::{Watches, cost_of_path};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
-
-/// Has the fronts count their watched paths together. Call this before they serve.
-pub fn count_paths_together(reactors: &[ReactorHandle]) {
-    if reactors.len() > 1 {
-        let census = Arc::<PathCensus>::default();
-        reactors.iter().for_each(|reactor| reactor.shared.count_paths_in(census.clone()));
-    }
-}
 
 /// Pairs of a path and a session, sorted by path. There may be millions, so the paths are parts of
 /// one text.

@@ -1,0 +1,57 @@
+//! The watches of all fronts while a batch is applied. Only the fronts that it concerns are locked.
+
+use crate::inbox::{ChangingWatches, FrontShared};
+use oxkeeper_tree::Change;
+use oxkeeper_tree::watches::{WatchIndex, Watches};
+use std::sync::Arc;
+
+/// A set of fronts has one bit for each.
+pub(super) struct Watching<'a> {
+    shared: &'a [Arc<FrontShared>],
+    index: Option<&'a WatchIndex>,
+    /// The fronts that may have watches.
+    active: u64,
+    locked: u64,
+    /// One for each locked front, in their order.
+    guards: Vec<ChangingWatches<'a>>,
+}
+
+impl<'a> Watching<'a> {
+    #[inline]
+    pub fn new(shared: &'a [Arc<FrontShared>]) -> Self {
+        let index = shared.first().and_then(|front| front.index());
+        let active = match index {
+            Some(index) => index.watching_fronts(),
+            None => shared.iter().rfold(0, |set, front| set << 1 | u64::from(front.is_watched())),
+        };
+        Self { shared, index, active, locked: 0, guards: Vec::new() }
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.active == 0
+    }
+
+    /// Returns the fronts that may have events for a change.
+    pub fn fronts_for(&self, change: &Change<'_>) -> u64 {
+        self.index.map_or(self.active, |index| index.fronts_for(change))
+    }
+
+    /// Notes that a front has watches, which a read of this batch may have set.
+    pub fn activate(&mut self, front: usize) {
+        self.active |= 1 << front;
+    }
+
+    /// Returns the watches of a front, which stay locked until the batch ends. `release_inbox` is
+    /// called before a lock is taken, since watches precede inboxes in the lock order.
+    pub fn lock(&mut self, front: usize, release_inbox: impl FnOnce()) -> &mut Watches {
+        let bit = 1 << front;
+        let at = (self.locked & (bit - 1)).count_ones() as usize;
+        if self.locked & bit == 0 {
+            release_inbox();
+            self.locked |= bit;
+            self.guards.insert(at, self.shared[front].change_watches());
+        }
+        &mut self.guards[at]
+    }
+}
