@@ -247,7 +247,7 @@ pub struct ClientOptions {
     pub connection_throttle: ConnectionThrottle,
     /// largeRequest*.
     pub large_requests: LargeRequests,
-    /// oxkeeper.reactors; `None`: one for each processor.
+    /// oxkeeper.reactors; `None`: one for each processor, up to 8.
     pub reactors: Option<usize>,
     /// oxkeeper.maxUnsentBytes; `None`: by the memory of the container.
     pub max_unsent_bytes: Option<usize>,

@@ -30,6 +30,9 @@ use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
 use std::sync::{Arc, Weak, mpsc};
 
+/// No machine has been measured on which more reactors pay for their threads and wake-ups.
+const MAX_DEFAULT_REACTORS: usize = 8;
+
 /// Makes the handle and the poll of each reactor.
 pub fn open_reactors(
     services: &Services,
@@ -52,7 +55,7 @@ pub fn open_reactors(
         .clients
         .reactors
         .or_else(of_test)
-        .unwrap_or_else(processors)
+        .unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS))
         .min(MOST_REACTORS);
     let options =
         FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };

@@ -57,7 +57,10 @@ impl ThreadGroup {
     ) -> Result<Thread, Failure> {
         let thread = Builder::new().name(name.to_owned()).spawn(body);
         let thread = thread.map_err(|error| {
-            Failure::unexpected(format!("the thread {name} cannot be started: {error}"))
+            Failure::unexpected(format!(
+                "cannot start thread {name}: {error}. Lower oxkeeper.reactors, or raise the task \
+                 limit (TasksMax, pids.max or ulimit -u)"
+            ))
         })?;
         let handle = thread.thread().clone();
         self.members.push(Member { place, thread, stop: Box::new(stop) });

@@ -32,7 +32,7 @@ options! {
     }
 
     /// The number of threads that serve client connections. Defaults to one for each processor that
-    /// the CPU affinity and the cgroup quota allow, up to 64. (Oxkeeper only.)
+    /// the CPU affinity and the cgroup quota allow, up to 8. (Oxkeeper only.)
     "oxkeeper.reactors" => {
         place: FileOrProperty, kind: int(1, 64), unit: "threads",
         status: Supported(Set(|c, v| c.clients.reactors = Some(v.u32() as usize))),
