@@ -1,6 +1,6 @@
 //! Options and addresses of sockets that not every system has.
 
-pub use calls::{SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged};
+pub use calls::{SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent};
 
 #[cfg(linux_calls)]
 mod calls {
@@ -32,16 +32,23 @@ mod calls {
     /// Linux is older than 6.15, or the descriptor is no TCP socket.
     pub fn limit_backoff(socket: impl AsFd) -> io::Result<()> {
         const TCP_RTO_MAX_MS: libc::c_int = 44;
-        let limit_ms: libc::c_int = 1000;
-        // SAFETY: `socket` keeps the descriptor open, and the call only reads `limit_ms`.
+        set_tcp_option(socket, TCP_RTO_MAX_MS, 1000)
+    }
+
+    /// Makes writes block while the kernel holds so many bytes that it has not sent yet
+    /// (`TCP_NOTSENT_LOWAT`). Unlike `SO_SNDBUF`, this does not limit the bytes in flight.
+    ///
+    /// # Errors
+    /// The descriptor is no TCP socket, or the kernel lacks the option.
+    pub fn limit_unsent(socket: impl AsFd, bytes: u32) -> io::Result<()> {
+        set_tcp_option(socket, libc::TCP_NOTSENT_LOWAT, bytes)
+    }
+
+    fn set_tcp_option(socket: impl AsFd, option: libc::c_int, value: u32) -> io::Result<()> {
+        let (fd, length) = (socket.as_fd().as_raw_fd(), size_of_val(&value) as libc::socklen_t);
+        // SAFETY: the descriptor is borrowed, and the call only reads the bytes of `value`.
         let result = unsafe {
-            libc::setsockopt(
-                socket.as_fd().as_raw_fd(),
-                libc::IPPROTO_TCP,
-                TCP_RTO_MAX_MS,
-                (&raw const limit_ms).cast(),
-                size_of_val(&limit_ms) as libc::socklen_t,
-            )
+            libc::setsockopt(fd, libc::IPPROTO_TCP, option, (&raw const value).cast(), length)
         };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
@@ -83,6 +90,14 @@ mod calls {
         Err(ErrorKind::Unsupported.into())
     }
 
+    /// Leaves the limit to the size of the send buffer.
+    ///
+    /// # Errors
+    /// None.
+    pub fn limit_unsent(_socket: impl AsFd, _bytes: u32) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Returns no address, since local sockets need a file.
     ///
     /// # Errors
@@ -115,6 +130,21 @@ mod tests {
         let has_option = std::path::Path::new("/proc/sys/net/ipv4/tcp_rto_max_ms").exists();
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         assert_eq!(limit_backoff(&socket).is_ok(), has_option);
+    }
+
+    #[test]
+    #[cfg(linux_calls)]
+    fn a_limited_socket_takes_less_for_a_peer_that_does_not_read() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        rustix::net::sockopt::set_socket_recv_buffer_size(&listener, 4096).unwrap();
+        let [limited, unlimited] = [4096, 1 << 30].map(|limit| {
+            let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            stream.set_nonblocking(true).unwrap();
+            rustix::net::sockopt::set_socket_send_buffer_size(&stream, 200_000).unwrap();
+            limit_unsent(&stream, limit).unwrap();
+            rustix::net::send(&stream, &vec![0; 1 << 20], SEND_FLAGS).unwrap()
+        });
+        assert!(2 * limited < unlimited, "{limited} and {unlimited} bytes");
     }
 
     #[test]

@@ -16,6 +16,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// Unsent bytes that the kernel takes for a connection. The rest of a large reply stays here, where
+/// all its readers share one copy.
+const MAX_KERNEL_UNSENT_BYTES: u32 = 128 << 10;
 /// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
 /// event.
 const ACCEPT_PAUSE_MS: u64 = 100;
@@ -156,6 +159,8 @@ impl ClientPort {
         };
         let is_by_secure_port = self.handshake_limits.is_some();
         let limits_later = is_by_secure_port.then(|| self.limits.clone());
+        // The connection works without the limit, which some sandboxed kernels lack.
+        let _ = oxkeeper_kernel::sockets::limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
         match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
             Ok(()) => Next::Connection(Accepted {
                 stream,
