@@ -1,6 +1,8 @@
 //! Options and addresses of sockets that not every system has.
 
-pub use calls::{SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent};
+pub use calls::{
+    SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent, round_trip,
+};
 
 #[cfg(linux_calls)]
 mod calls {
@@ -53,6 +55,20 @@ mod calls {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
+    /// Returns the round-trip time of a TCP connection, if the kernel has measured it.
+    pub fn round_trip(socket: impl AsFd) -> Option<Duration> {
+        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+        // SAFETY: the structure consists of integers, and the kernel writes at most `length` bytes
+        // of it. If the call fails, they stay 0.
+        let micros = unsafe {
+            let mut info: libc::tcp_info = std::mem::zeroed();
+            let (fd, value) = (socket.as_fd().as_raw_fd(), (&raw mut info).cast());
+            libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, value, &raw mut length);
+            info.tcpi_rtt
+        };
+        (micros > 0).then(|| Duration::from_micros(micros.into()))
+    }
+
     /// Returns the address of a local socket that has a name, but no file.
     ///
     /// # Errors
@@ -96,6 +112,11 @@ mod calls {
     /// None.
     pub fn limit_unsent(_socket: impl AsFd, _bytes: u32) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Returns no time.
+    pub fn round_trip(_socket: impl AsFd) -> Option<Duration> {
+        None
     }
 
     /// Returns no address, since local sockets need a file.
@@ -145,6 +166,14 @@ mod tests {
             rustix::net::send(&stream, &vec![0; 1 << 20], SEND_FLAGS).unwrap()
         });
         assert!(2 * limited < unlimited, "{limited} and {unlimited} bytes");
+    }
+
+    #[test]
+    fn an_accepted_connection_has_a_round_trip_time() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        assert_eq!(round_trip(listener.accept().unwrap().0).is_some(), cfg!(linux_calls));
+        assert_eq!(round_trip(&listener), None);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::clients::reserve::{Arrival, Reserve};
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
+use oxkeeper_kernel::sockets::{limit_unsent, round_trip};
 use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::metrics::{Counter, Recorder};
 use oxkeeper_net::mio::event::Source;
@@ -15,10 +16,14 @@ use oxkeeper_net::{ConnectionLimits, Listener, Refusal};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Unsent bytes that the kernel takes for a connection. The rest of a large reply stays here, where
 /// all its readers share one copy.
 const MAX_KERNEL_UNSENT_BYTES: u32 = 128 << 10;
+/// More distant clients have no such limit: a long link stays full only if the kernel has bytes to
+/// send while the reactor is busy.
+const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 /// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
 /// event.
 const ACCEPT_PAUSE_MS: u64 = 100;
@@ -159,8 +164,10 @@ impl ClientPort {
         };
         let is_by_secure_port = self.handshake_limits.is_some();
         let limits_later = is_by_secure_port.then(|| self.limits.clone());
-        // The connection works without the limit, which some sandboxed kernels lack.
-        let _ = oxkeeper_kernel::sockets::limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
+        if round_trip(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
+            // The connection works without the limit, which some sandboxed kernels lack.
+            let _ = limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
+        }
         match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
             Ok(()) => Next::Connection(Accepted {
                 stream,
