@@ -488,7 +488,7 @@ pub(crate) fn read_multi_into<'a>(
 /// Returns the operations of a multi's writes, found by their lengths and without decoding them. It
 /// ends early in a body that cannot be read, which is refused when it is decoded.
 #[inline]
-pub(crate) fn part_ops(mut body: &[u8]) -> impl Iterator<Item = OpCode> {
+pub(crate) fn part_ops(body: &[u8]) -> impl Iterator<Item = OpCode> {
     /// Skips `before` bytes, and then a string or buffer.
     #[inline]
     fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
@@ -496,7 +496,7 @@ pub(crate) fn part_ops(mut body: &[u8]) -> impl Iterator<Item = OpCode> {
         rest.get(i32::from_be_bytes(*length).max(0) as usize..)
     }
     /// A part has its type, whether it is the last, an error code, and then its path.
-    #[inline]
+    #[inline(always)]
     fn skip_part(op: OpCode, bytes: &[u8]) -> Option<&[u8]> {
         let rest = skip(bytes, 9)?;
         let skip_create = |after_acl: usize| {
@@ -526,11 +526,19 @@ pub(crate) fn part_ops(mut body: &[u8]) -> impl Iterator<Item = OpCode> {
             OpKind::Read(_) | OpKind::Control(_) | OpKind::Internal(_) => None,
         }
     }
-    std::iter::from_fn(move || {
-        let op = OpCode(i32::from_be_bytes(*body.first_chunk()?));
-        body = skip_part(op, body)?;
-        Some(op)
-    })
+    /// Unlike `from_fn`, this is inlined whichever codegen unit its caller is in.
+    struct Ops<'a>(&'a [u8]);
+    impl Iterator for Ops<'_> {
+        type Item = OpCode;
+
+        #[inline(always)]
+        fn next(&mut self) -> Option<OpCode> {
+            let op = OpCode(i32::from_be_bytes(*self.0.first_chunk()?));
+            self.0 = skip_part(op, self.0)?;
+            Some(op)
+        }
+    }
+    Ops(body)
 }
 
 /// What the work for a request to the core grows with, beside its length. A short request that
