@@ -67,6 +67,8 @@ pub(super) struct Keeping {
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
+    /// Whether they went through an observer master.
+    was_fed: bool,
     /// The last transaction that was given to the tree.
     committed: Zxid,
     /// Held requests to open or resume a session.
@@ -468,7 +470,13 @@ impl Core {
         // here when the answer comes never will be.
         let is_same_leader =
             self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
-        if is_same_leader && self.zab.settles_by_sync() && !self.is_settled() {
+        // A promoted observer is the exception: the link of its former master is still read, and
+        // still owns its sessions.
+        if is_same_leader
+            && !self.keeping.was_fed
+            && self.zab.settles_by_sync()
+            && !self.is_settled()
+        {
             self.role = Role::Returning;
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
             return self.zab.request(SessionId::NONE, 0, OpCode::SYNC, body, None);
@@ -495,6 +503,7 @@ impl Core {
             self.clients.restore_touched(touched);
         }
         self.keeping.epoch = self.zab.epoch();
+        self.keeping.was_fed = self.zab.is_fed();
     }
 
     /// Returns whether the history here shows what became of every request in flight

@@ -22,6 +22,8 @@ const LARGE_BYTES: usize = 64 << 10;
 #[derive(Default)]
 pub(super) struct Contact {
     was_serving: bool,
+    /// Whether it last served through an observer master.
+    was_fed: bool,
     /// The base of its lease at the last look, or the last one that was not revoked.
     base_ms: u64,
     /// The greatest recent age of its lease, and the time of it.
@@ -80,6 +82,10 @@ impl Cluster {
         let leaderless_ms =
             if member.is_serving { 0 } else { now_ms.saturating_sub(peer.confirmed_ms()) };
         let is_rejoining = !was_serving && peer.is_serving();
+        let is_promoted = is_rejoining && contact.was_fed;
+        if member.is_serving {
+            contact.was_fed = peer.is_fed();
+        }
         let of_server = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
@@ -87,6 +93,7 @@ impl Cluster {
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
             (is_rejoining && crate::client::keeper::is_mixed(self.scenario.seed), "other features"),
+            (is_promoted, "its requests went through an observer master"),
             (member.is_read_only(), "read-only mode"),
         ];
         for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
