@@ -132,7 +132,7 @@ fn a_watcher_that_does_not_read_is_closed_and_one_that_does_is_not() {
             }
             http::get(admin, "/api/health").expect("an answer").text().contains("output-backlog")
         });
-        assert_eq!(closed(), 0.0, "below the ceiling a pause is tolerated");
+        assert_eq!(closed(), 0.0, "below twice the budget a pause is tolerated");
         server.wait_until("a closed connection", || {
             change();
             closed() > 0.0

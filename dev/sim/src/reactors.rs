@@ -139,7 +139,8 @@ impl Reactor {
                     let is_over = |times| budget.used_bytes() > times * budget.max_bytes();
                     let is_justified = match reason {
                         Eviction::Stalled => is_over(1) && strain.is_socket_full(slot),
-                        Eviction::Ceiling => is_over(2) && outputs.pending_bytes(slot) > 0,
+                        Eviction::Lagging => is_over(2) && outputs.pending_bytes(slot) > 0,
+                        Eviction::Ceiling => is_over(3) && outputs.pending_bytes(slot) > 0,
                         Eviction::Unverifiable => !front.is_answered(slot),
                     };
                     assert!(is_justified, "a healthy connection is closed as {reason:?}");

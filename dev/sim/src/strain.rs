@@ -86,7 +86,7 @@ impl Strain {
 
     fn change(&mut self) {
         let random = &mut self.random;
-        self.ballast_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize * 2 / 3;
+        self.ballast_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize;
         self.full_sockets = random.bits() & random.bits();
         let subject = if random.one_in(2) {
             Subject::Path("/".to_owned())

@@ -68,6 +68,8 @@ pub struct Connection {
     pub is_readable: bool,
     /// The socket takes no bytes at the moment.
     pub is_blocked: bool,
+    /// The kernel may buffer as much output as it likes.
+    pub is_unlimited: bool,
     /// The peer has closed its side. Reading goes on until it returns the end.
     pub is_closed_by_peer: bool,
     /// The connection is in the reactor's list of those to read.
@@ -99,6 +101,7 @@ impl Connection {
             // Most clients have sent their first bytes already.
             is_readable: true,
             is_blocked: false,
+            is_unlimited: false,
             is_closed_by_peer: false,
             is_listed: false,
             is_heavy: false,

@@ -39,9 +39,9 @@ options! {
     }
 
     /// The budget for the memory that only unsent replies and events keep alive, for all
-    /// connections together. Above it long replies wait and stalled connections are closed; at
-    /// twice the budget the heaviest are closed at once. Defaults to 64 MiB, or to an eighth of the
-    /// container's memory if that is less. (Oxkeeper only.)
+    /// connections together. Above it long replies wait and stalled connections are closed; three
+    /// times the budget is a hard ceiling. Defaults to 64 MiB, or to an eighth of the container's
+    /// memory if that is less. (Oxkeeper only.)
     "oxkeeper.maxUnsentBytes" => {
         place: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
         status: Supported(Set(|c, v| {

@@ -722,7 +722,7 @@ mod tests {
             let lifetimes = vec![oxkeeper_tls::Lifetime { part, name, begins, ends }];
             certificates::Credentials { purpose: "clients", lifetimes, problems: Vec::new() }
         };
-        let cases: [(Facts, Option<(Kind, Severity)>); 16] = [
+        let cases: [(Facts, Option<(Kind, Severity)>); 18] = [
             (Facts { longest_turn_ms: 3_000, ..alone() }, None),
             (Facts { over_budget_since_ms: Some(seconds_ago(2)), ..alone() }, None),
             (

@@ -26,9 +26,9 @@ pub enum Pressure {
     High,
     /// More than the budget. Very long replies wait, and stalled connections are closed in time.
     Over,
-    /// More than one and a half times the budget. Long replies wait.
+    /// More than twice the budget. Long replies wait, and lagging connections are closed.
     FarOver,
-    /// More than twice the budget. The connections that retain most are closed without waiting.
+    /// More than three times the budget. The connections that retain most are closed without waiting.
     Ceiling,
 }
 
@@ -109,8 +109,8 @@ impl Budget {
             used if used <= max / 8 => Pressure::Low,
             used if used <= max / 2 => Pressure::Raised,
             used if used <= max => Pressure::High,
-            used if used - max <= max / 2 => Pressure::Over,
-            used if used - max <= max => Pressure::FarOver,
+            used if used <= max.saturating_mul(2) => Pressure::Over,
+            used if used <= max.saturating_mul(3) => Pressure::FarOver,
             _ => Pressure::Ceiling,
         }
     }
@@ -146,7 +146,7 @@ impl Budget {
         match pressure {
             Pressure::Low | Pressure::Raised | Pressure::High => None,
             Pressure::Over => Some(self.scaled(1 << 20)),
-            Pressure::FarOver | Pressure::Ceiling => Some(self.scaled(256 << 10)),
+            Pressure::FarOver | Pressure::Ceiling => Some(self.scaled(64 << 10)),
         }
     }
 

@@ -2,10 +2,11 @@
 //!
 //! Only a connection that retains a notable part of the memory is a candidate. Over the budget it
 //! is closed when it has read nothing for two thirds of its session timeout, after which its client
-//! would disconnect anyway. At the ceiling it is closed without that wait.
+//! would disconnect anyway. At twice the budget it is closed as soon as it lags: it is not reading,
+//! or its events pile up. At the ceiling even a steady reader is closed.
 //!
 //! The heaviest connections go first, but a front sees only its own. So each front starts with a
-//! high threshold, and lowers it for as long as the server stays at the ceiling.
+//! high threshold, and lowers it for as long as the pressure stays urgent.
 
 use super::output::Retained;
 use super::{Budget, Pressure};
@@ -13,11 +14,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Every connection may retain this much, such as one TLS record.
 const EXEMPT_BYTES: usize = 32 << 10;
-/// At the ceiling, the threshold is halved in each such interval.
-pub(super) const CEILING_INTERVAL_MS: u64 = 10;
-/// A client that has read within this time ranks as if it retained this many times less.
-const READING_MS: u64 = 1000;
+/// From twice the budget on, the threshold is halved in each such interval.
+pub(super) const URGENT_INTERVAL_MS: u64 = 10;
+/// A client keeps up if it has read within this time, and its backlog has not grown.
+const READING_MS: u64 = 1500;
+/// Such a client ranks as if it retained this many times less.
 const READING_DISCOUNT: usize = 16;
+/// Above this size only events add to a backlog, since the connection is not read.
+const BACKLOG_BYTES: usize = 1 << 20;
 /// For this long, output that the socket has not refused is the server's own backlog.
 const SERVER_BACKLOG_MS: u64 = 2000;
 
@@ -26,6 +30,8 @@ const SERVER_BACKLOG_MS: u64 = 2000;
 pub enum Eviction {
     /// The budget is exceeded, and the client does not read.
     Stalled,
+    /// Twice the budget is exceeded, and the client does not keep up.
+    Lagging,
     /// The ceiling is exceeded, and the connection is among the heaviest.
     Ceiling,
     /// Requests that wait for a rate limit hide whether the client is alive.
@@ -37,6 +43,7 @@ impl Eviction {
     pub(super) fn min_pressure(self) -> Pressure {
         match self {
             Self::Stalled => Pressure::Over,
+            Self::Lagging => Pressure::FarOver,
             Self::Ceiling => Pressure::Ceiling,
             Self::Unverifiable => Pressure::Low,
         }
@@ -44,7 +51,7 @@ impl Eviction {
 }
 
 /// Returns how long a client may show no progress.
-pub(super) fn grace_ms(timeout_ms: u64) -> u64 {
+fn grace_ms(timeout_ms: u64) -> u64 {
     timeout_ms * 2 / 3
 }
 
@@ -54,6 +61,7 @@ pub(super) struct Stall {
     /// When the socket last accepted bytes, and when it was last offered some.
     accepted_ms: u64,
     tried_ms: u64,
+    grown_ms: Option<u64>,
     is_blocked: bool,
     was_refused: bool,
     pending_bytes: usize,
@@ -65,13 +73,17 @@ impl Stall {
             since_ms: now_ms,
             accepted_ms: now_ms,
             tried_ms: now_ms,
+            grown_ms: None,
             is_blocked: false,
             was_refused: false,
             pending_bytes: 0,
         }
     }
 
-    pub fn update(&mut self, pending_bytes: usize, is_blocked: bool) {
+    pub fn update(&mut self, now_ms: u64, pending_bytes: usize, is_blocked: bool) {
+        if (BACKLOG_BYTES..pending_bytes).contains(&self.pending_bytes) {
+            self.grown_ms = Some(now_ms);
+        }
         (self.pending_bytes, self.is_blocked) = (pending_bytes, is_blocked);
         self.was_refused |= is_blocked;
     }
@@ -103,8 +115,8 @@ impl Stall {
 
     /// A writable event comes only when much of the socket's buffer is free, which can take a slow
     /// client longer than its timeout. An attempt to send shows any progress.
-    pub fn needs_retry(&self, now_ms: u64, interval_ms: u64) -> bool {
-        self.is_blocked && now_ms >= self.tried_ms + interval_ms
+    pub fn needs_retry(&self, before_ms: u64) -> bool {
+        self.is_blocked && self.tried_ms <= before_ms
     }
 }
 
@@ -114,20 +126,22 @@ pub(super) struct Policy {
     exempt_bytes: usize,
     /// Half the mean share. The shares add up to the usage, so some connection always has more.
     min_share_bytes: usize,
-    /// The threshold, at the ceiling.
+    /// The threshold, under urgent pressure.
     min_rank: Option<usize>,
+    pressure: Pressure,
 }
 
 impl Policy {
-    pub fn new(budget: &Budget, now_ms: u64, ceiling_since_ms: Option<u64>) -> Self {
-        let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / CEILING_INTERVAL_MS;
+    pub fn new(budget: &Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
+        let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / URGENT_INTERVAL_MS;
         Self {
             now_ms,
+            pressure: budget.pressure(),
             exempt_bytes: budget.scaled(EXEMPT_BYTES),
             min_share_bytes: budget.account.capped_bytes()
                 / budget.stalled.load(Relaxed).max(1)
                 / 2,
-            min_rank: ceiling_since_ms
+            min_rank: urgent_since_ms
                 .map(|since_ms| budget.max_bytes() >> halvings(since_ms).min(31)),
         }
     }
@@ -141,16 +155,21 @@ impl Policy {
     ) -> Option<(usize, Eviction)> {
         // Counted up to the last attempt, since a reactor that was paused has offered nothing.
         let idle_ms = stall.tried_ms.saturating_sub(stall.accepted_ms);
+        let keeps_up =
+            idle_ms < READING_MS && stall.grown_ms.is_none_or(|ms| self.now_ms >= ms + READING_MS);
         let (min_rank, reason) =
             if stall.is_blocked && idle_ms >= grace_ms(timeout_ms).max(READING_MS) {
                 (0, Eviction::Stalled)
             } else if stall.is_blocked || self.now_ms >= stall.since_ms + SERVER_BACKLOG_MS {
-                (self.min_rank?, Eviction::Ceiling)
+                (self.min_rank?, if keeps_up { Eviction::Ceiling } else { Eviction::Lagging })
             } else {
                 return None;
             };
+        if self.pressure < reason.min_pressure() {
+            return None;
+        }
         let Retained { total_bytes, share_bytes } = retained();
-        let rank = share_bytes / if idle_ms < READING_MS { READING_DISCOUNT } else { 1 };
+        let rank = share_bytes / if keeps_up { READING_DISCOUNT } else { 1 };
         (total_bytes > self.exempt_bytes && share_bytes >= self.min_share_bytes && rank >= min_rank)
             .then_some((rank, reason))
     }
@@ -166,27 +185,28 @@ mod tests {
         let budget = Budget::default();
         budget.account.replace(0, used_mib << 20);
         budget.stalled.store(100, Relaxed);
-        let ceiling_since_ms = (budget.pressure() == Pressure::Ceiling).then_some(2000);
+        let urgent_since_ms = (budget.pressure() >= Pressure::FarOver).then_some(2000);
         let mut stall = Stall { is_blocked: true, ..Stall::new(0) };
         (2000..60_000).step_by(10).find_map(|now_ms| {
             stall.tried(now_ms, is_reading);
             let retained = || Retained { total_bytes: share_bytes, share_bytes };
-            let policy = Policy::new(&budget, now_ms, ceiling_since_ms);
+            let policy = Policy::new(&budget, now_ms, urgent_since_ms);
             Some((now_ms, policy.judge(&stall, 30_000, retained)?.1))
         })
     }
 
     #[test]
-    fn below_the_ceiling_only_a_long_stall_closes_a_connection() {
+    fn up_to_twice_the_budget_only_a_long_stall_closes_a_connection() {
         assert_eq!(closed(127, false, 50 << 20), Some((20_000, Eviction::Stalled)));
         assert_eq!(closed(127, true, 50 << 20), None);
     }
 
     #[test]
-    fn at_the_ceiling_heavy_and_stalled_connections_go_first() {
-        assert_eq!(closed(129, false, 50 << 20), Some((2000, Eviction::Ceiling)));
-        assert_eq!(closed(129, false, 1 << 20), Some((2050, Eviction::Ceiling)));
-        assert_eq!(closed(129, true, 1 << 20), Some((2090, Eviction::Ceiling)));
+    fn heavy_connections_go_first_and_steady_readers_only_at_the_ceiling() {
+        assert_eq!(closed(129, false, 50 << 20), Some((2000, Eviction::Lagging)));
+        assert_eq!(closed(129, false, 1 << 20), Some((2050, Eviction::Lagging)));
+        assert_eq!(closed(192, true, 50 << 20), None);
+        assert_eq!(closed(193, true, 1 << 20), Some((2090, Eviction::Ceiling)));
     }
 
     #[test]

@@ -123,6 +123,12 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
 
 /// Returns about how long the reply to a read is.
 pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
+    let is_costly = body.len() > LONGEST_DECODED_BYTES && Payload::of(op) == Payload::Parts;
+    if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
+}
+
+/// Does the same as [`reply_bytes`], and also decodes a long multiRead.
+pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
     match Payload::of(op) {
         Payload::None => 0,
         Payload::Ephemerals => {
@@ -132,7 +138,6 @@ pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u
         }
         // Each short path may bring an event.
         Payload::Events => 4 * body.len(),
-        Payload::Parts if body.len() > LONGEST_DECODED_BYTES => UNKNOWN_BYTES,
         Payload::Data | Payload::Children | Payload::Acl | Payload::Parts => {
             let mut bytes = 0;
             operations(op, body, |op, path| bytes += payload_bytes(tree, op, path));

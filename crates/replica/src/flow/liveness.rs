@@ -1,10 +1,9 @@
-//! Tracks whether a throttled client is known to be alive, or only presumed to be.
+//! Tracks when a throttled client was last known to be alive.
 //!
-//! While the server does not read a connection, it keeps the session alive, since pings may be
-//! waiting. Under a rate limit that can last for hours. Arriving bytes prove nothing then: the
-//! kernel of a frozen client keeps sending its buffer as the server makes room.
-
-use super::eviction::grace_ms;
+//! Each delayed request keeps its session alive when it runs, since its reply keeps the client
+//! connected (`told-before-expiry`). That can last for hours, also for a frozen client. Silence does
+//! not tell the two apart: the C client sends no pings while it waits for replies. Nor do bytes from
+//! a full socket: the kernel of a frozen client keeps sending its buffer as the server makes room.
 
 /// A queue that has had room for this long has taken all that the sockets had buffered.
 const CATCH_UP_MS: u64 = 500;
@@ -14,8 +13,6 @@ const PROOF_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(super) struct Liveness {
     proven_ms: u64,
-    /// Whether the session has been kept alive without proof since then.
-    is_presumed: bool,
     /// Until then, arriving bytes may be old.
     behind_until_ms: Option<u64>,
     /// Size of such bytes since the last proof.
@@ -26,11 +23,7 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub fn prove(&mut self, now_ms: u64) {
-        (self.proven_ms, self.is_presumed, self.old_bytes) = (now_ms, false, 0);
-    }
-
-    pub fn presume(&mut self) {
-        self.is_presumed = true;
+        (self.proven_ms, self.old_bytes) = (now_ms, 0);
     }
 
     pub fn received(&mut self, now_ms: u64, bytes: usize) {
@@ -47,7 +40,7 @@ impl Liveness {
     /// Notes whether the queue of delayed requests is full.
     pub fn observe(&mut self, now_ms: u64, is_full: bool) {
         if is_full {
-            (self.behind_until_ms, self.is_presumed) = (Some(now_ms + CATCH_UP_MS), true);
+            self.behind_until_ms = Some(now_ms + CATCH_UP_MS);
         } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
             self.prove(now_ms);
         }
@@ -61,9 +54,7 @@ impl Liveness {
     /// Returns whether the connection has to be closed, so that a live client proves itself by
     /// reconnecting.
     pub fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
-        self.is_presumed
-            && now_ms >= self.proven_ms + grace_ms(timeout_ms)
-            && self.is_throttled(now_ms, timeout_ms)
+        now_ms >= self.proven_ms + timeout_ms && self.is_throttled(now_ms, timeout_ms)
     }
 }
 
@@ -86,9 +77,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_trickle_from_a_full_socket_is_unverifiable() {
-        assert_eq!(closed_ms(u64::MAX, 10_000), Some(4000));
+    fn silence_and_a_trickle_from_a_full_socket_are_unverifiable() {
+        assert_eq!(closed_ms(u64::MAX, 10_000), Some(6000));
         assert_eq!(closed_ms(u64::MAX, 1 << 20), None, "more than sockets can buffer");
-        assert_eq!(closed_ms(3000, 10_000), None, "pings would arrive again");
+        assert_eq!(
+            closed_ms(3000, 10_000),
+            Some(9400),
+            "silence counts from the end of the trickle"
+        );
     }
 }

@@ -391,7 +391,7 @@ impl FlowControl {
         };
         // Data is shared with the tree, and a client needs its watches back at once.
         !matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
-            && forecast::reply_bytes(tree, session, op, body) > max_bytes
+            && forecast::exact_reply_bytes(tree, session, op, body) > max_bytes
     }
 
     /// Takes the first parked read and what it has waited for, unless it has to wait for memory.
@@ -402,7 +402,9 @@ impl FlowControl {
         client: Client<'_>,
     ) -> Option<(Parked, Wait)> {
         let read = self.pipeline(client.slot).parked().front()?;
-        let may_wait = now_ms < read.received_ms + client.max_wait_ms();
+        // Far over the budget, more long replies would only get other connections closed.
+        let may_wait =
+            now_ms < read.received_ms + client.max_wait_ms() || self.pressure >= Pressure::FarOver;
         let waits = may_wait && self.lacks_memory(tree, client.session, read.op, &read.body);
         let pipeline = &mut self.lanes[client.slot as usize].pipeline;
         if !waits {

@@ -3,7 +3,7 @@
 //! Their pings lie unread, and cause no event once the socket is full. So the server keeps such a
 //! session alive while it is itself the reason, and while the client reads its output.
 
-use super::eviction::{CEILING_INTERVAL_MS, Eviction, Policy, Stall};
+use super::eviction::{Eviction, Policy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
 use super::output::Retained;
 use super::{FlowControl, Lane, Pressure};
@@ -32,7 +32,7 @@ pub(super) struct Reviews {
     slots: Vec<u32>,
     interval_ms: u64,
     last_ms: u64,
-    ceiling_since_ms: Option<u64>,
+    urgent_since_ms: Option<u64>,
     /// This front's part of [`super::Budget::stalled`].
     stalled: usize,
     /// The result of the last review, with the next action at the end.
@@ -42,7 +42,7 @@ pub(super) struct Reviews {
 impl Reviews {
     pub fn new(min_timeout_ms: u64) -> Self {
         let interval_ms =
-            (min_timeout_ms / REVIEWS_PER_TIMEOUT).clamp(CEILING_INTERVAL_MS, MAX_INTERVAL_MS);
+            (min_timeout_ms / REVIEWS_PER_TIMEOUT).clamp(URGENT_INTERVAL_MS, MAX_INTERVAL_MS);
         Self { interval_ms, ..Self::default() }
     }
 
@@ -62,7 +62,7 @@ impl FlowControl {
         if pressure != self.pressure {
             (self.pressure, self.allowance_bytes) =
                 (pressure, self.limits.unsent.allowance_bytes(pressure));
-            self.reviews.ceiling_since_ms = None;
+            self.reviews.urgent_since_ms = None;
         }
     }
 
@@ -70,7 +70,7 @@ impl FlowControl {
     pub(crate) fn output_waits(&mut self, now_ms: u64, slot: u32, bytes: usize, is_blocked: bool) {
         let lane = &mut self.lanes[slot as usize];
         let stall = lane.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
-        stall.update(bytes, is_blocked);
+        stall.update(now_ms, bytes, is_blocked);
         self.reviews.add(slot, lane);
     }
 
@@ -91,9 +91,9 @@ impl FlowControl {
         if sent_bytes == offered_bytes {
             *stall = None;
         }
-        if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && is_unread) {
-            // The kernel of a frozen client accepts output, too, but only until it is full.
-            if was_blocked { liveness.prove(now_ms) } else { liveness.presume() }
+        // The kernel of a frozen client accepts output, too, but only until it is full.
+        if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && was_blocked) {
+            liveness.prove(now_ms);
         }
         has_progressed && is_unread
     }
@@ -108,11 +108,6 @@ impl FlowControl {
         self.liveness(slot).into_iter().for_each(|liveness| liveness.received(now_ms, 0));
     }
 
-    /// Notes that the session is kept alive without a sign from its client.
-    pub(crate) fn presumed_alive(&mut self, slot: u32) {
-        self.liveness(slot).into_iter().for_each(Liveness::presume);
-    }
-
     fn liveness(&mut self, slot: u32) -> Option<&mut Liveness> {
         Some(&mut self.lanes[slot as usize].delayed.as_mut()?.liveness)
     }
@@ -123,7 +118,7 @@ impl FlowControl {
         match self.pressure {
             _ if self.reviews.slots.is_empty() => u64::MAX,
             // Events can add hundreds of megabytes in a second.
-            Pressure::Ceiling => self.reviews.last_ms + CEILING_INTERVAL_MS,
+            Pressure::FarOver | Pressure::Ceiling => self.reviews.last_ms + URGENT_INTERVAL_MS,
             _ => self.reviews.last_ms + self.reviews.interval_ms,
         }
     }
@@ -136,6 +131,10 @@ impl FlowControl {
         mut retained: impl FnMut(u32) -> Retained,
     ) {
         let policy = self.begin_review(now_ms);
+        // Under urgent pressure each socket gets one more chance at once.
+        let retry_before_ms = now_ms
+            .saturating_sub(self.reviews.interval_ms)
+            .max(self.reviews.urgent_since_ms.unwrap_or(0));
         let (mut slots, mut evictions) = (std::mem::take(&mut self.reviews.slots), Vec::new());
         slots.retain(|&slot| {
             let timeout_ms = timeout_ms(slot);
@@ -156,7 +155,7 @@ impl FlowControl {
                 Some(stall) => {
                     eviction = eviction
                         .or_else(|| policy.as_ref()?.judge(stall, timeout_ms, || retained(slot)));
-                    if stall.needs_retry(now_ms, self.reviews.interval_ms) {
+                    if stall.needs_retry(retry_before_ms) {
                         self.reviews.actions.push((slot, Action::Retry));
                     }
                 }
@@ -185,14 +184,14 @@ impl FlowControl {
             reviews.slots.iter().filter(|slot| self.lanes[**slot as usize].stall.is_some()).count();
         budget.stalled.fetch_add(stalled.wrapping_sub(reviews.stalled), Relaxed);
         reviews.stalled = stalled;
-        if self.pressure == Pressure::Ceiling && stalled > 0 {
-            reviews.ceiling_since_ms.get_or_insert(now_ms);
+        if self.pressure >= Pressure::FarOver && stalled > 0 {
+            reviews.urgent_since_ms.get_or_insert(now_ms);
         } else {
-            reviews.ceiling_since_ms = None;
+            reviews.urgent_since_ms = None;
         }
         (self.pressure >= Pressure::Over).then(|| {
             budget.note_exceeded(now_ms);
-            Policy::new(budget, now_ms, reviews.ceiling_since_ms)
+            Policy::new(budget, now_ms, reviews.urgent_since_ms)
         })
     }
 

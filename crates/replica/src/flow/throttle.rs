@@ -1,7 +1,7 @@
 //! Delays the requests that exceed a rate limit ([`crate::limits::rates`]).
 //!
 //! A delayed request waits here with those behind it, and the connection is read ahead, so that its
-//! pings arrive. A client that stops pinging expires although it has requests left.
+//! pings arrive. They show that the client is alive.
 
 use super::forecast;
 use super::liveness::Liveness;

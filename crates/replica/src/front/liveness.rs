@@ -24,16 +24,11 @@ impl Front {
     /// Keeps a session alive because bytes have arrived that cannot be read yet.
     pub fn heard(&mut self, now: Now, slot: u32) {
         self.flow.received(now.mono_ms, slot);
-        self.touch_if_open(now, slot);
+        self.presume_alive(now, slot);
     }
 
-    /// Keeps a session alive because the server is not reading its connection.
+    /// Keeps a session alive without a sign from its client.
     pub fn presume_alive(&mut self, now: Now, slot: u32) {
-        self.flow.presumed_alive(slot);
-        self.touch_if_open(now, slot);
-    }
-
-    pub(super) fn touch_if_open(&mut self, now: Now, slot: u32) {
         if self.is_open(slot) {
             self.touch(now, slot);
         }

@@ -4,7 +4,7 @@
 //! therefore parked; if another write follows, the core receives the parked reads with it and
 //! answers them in between.
 
-use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage, Wait};
+use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::core::Input;
 use crate::flow::pace::{COSTLY, EFFORT_BYTES};
 use crate::flow::{Pressure, forecast};
@@ -70,7 +70,7 @@ impl Front {
             }
         }
         if self.service == Service::ReadOnly && self.needs_leader(op) {
-            self.touch_for(context);
+            self.touch(context.now, slot);
             return self.refuse_write(context, xid, Flow::Continue);
         }
         match op.kind() {
@@ -78,13 +78,13 @@ impl Front {
                 self.inquire(context, xid, body)
             }
             Some(OpKind::Read(op)) => {
-                self.touch_for(context);
+                self.touch(context.now, slot);
                 self.read(context, ReadRequest { xid, op, body })
             }
             Some(
                 OpKind::Write(_) | OpKind::Control(ControlKind::Sync | ControlKind::CloseSession),
             ) => {
-                self.touch_for(context);
+                self.touch(context.now, slot);
                 self.submit(context, xid, op, body)
             }
             Some(OpKind::Control(ControlKind::Auth)) => {
@@ -107,14 +107,6 @@ impl Front {
         self.count_sent(context.slot);
         self.connections[context.slot as usize].stage = Stage::Closing;
         Flow::Close
-    }
-
-    /// Keeps the session of a request alive. A delayed one has done that when it arrived.
-    #[inline(always)]
-    fn touch_for(&mut self, context: &Context<'_>) {
-        if context.wait != Wait::RateLimit {
-            self.touch(context.now, context.slot);
-        }
     }
 
     /// Answers a read, or parks it: behind an unanswered write, until there is memory for its

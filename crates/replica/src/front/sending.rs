@@ -20,7 +20,7 @@ impl Front {
     pub fn tried_to_send(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
         self.connections[slot as usize].stats.sent_bytes += attempt.sent_bytes as u64;
         if self.flow.tried_to_send(now.mono_ms, slot, attempt) {
-            self.touch_if_open(now, slot);
+            self.presume_alive(now, slot);
         }
     }
 
@@ -43,7 +43,7 @@ impl Front {
             self.log_eviction(now, slot, reason);
             if reason == Eviction::Unverifiable {
                 // `told-before-expiry`: the client may be alive, and gets a full timeout from now.
-                self.touch_if_open(now, slot);
+                self.presume_alive(now, slot);
             }
         }
         Some((slot, action))
@@ -58,13 +58,17 @@ impl Front {
                 "the client is not reading, and pending output exceeds",
                 "Check why the client stalls",
             ),
+            Eviction::Lagging => (
+                "the client is not keeping up, and pending output exceeds twice",
+                "Make it read faster or watch less",
+            ),
             Eviction::Ceiling => {
-                ("pending output exceeds twice", "Make the client read faster or watch less")
+                ("pending output exceeds three times", "Make the clients read faster")
             }
             Eviction::Unverifiable => {
                 return warn!(
                     "Closing the connection of session {session} from {peer} with {} rate-limited \
-                     requests: its pings cannot be read behind them. The session continues. Make \
+                     requests: no ping was read for a session timeout. The session continues. Make \
                      the client send fewer requests at a time, or raise the rate limit{more}",
                     self.flow.queued(slot)
                 );

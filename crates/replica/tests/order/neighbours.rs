@@ -125,18 +125,25 @@ fn no_write_follows_a_read_with_a_long_reply() {
 }
 
 #[test]
-fn only_a_long_list_waits_for_memory_and_for_a_quarter_of_the_timeout_at_most() {
+fn only_a_long_list_waits_for_memory_and_without_a_limit_only_far_over_the_budget() {
     for (children, used_mib, waits) in
-        [(250, 200, false), (300, 90, false), (300, 100, true), (1100, 90, true)]
+        [(60, 200, false), (1000, 127, false), (70, 129, true), (1100, 90, true)]
     {
         let (mut world, slot) = World::with_children(children);
         let mut ledger = Ledger::new(&world.limits.unsent);
-        Output::default().settle(used_mib << 20, &mut ledger);
+        let mut ballast = Output::default();
+        ballast.settle(used_mib << 20, &mut ledger);
         world.front.balance(&mut ledger);
         assert_eq!(world.frame(slot, &list(100, "/q")) == Flow::Pause, waits);
         if waits {
             world.work(900, slot);
             assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
+            if used_mib > 128 {
+                world.work(2000, slot);
+                assert!(world.xids(slot).is_empty());
+                ballast.clear(&mut ledger);
+                world.front.balance(&mut ledger);
+            }
             world.work(100, slot);
         }
         assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
@@ -262,24 +269,20 @@ fn requests_above_a_rate_wait_in_order_and_pings_do_not() {
 
 #[test]
 fn a_delayed_client_keeps_its_session_for_as_long_as_it_pings() {
-    for pings in [true, false] {
-        let mut world = World::new();
-        let (slot, session) = world.client();
-        let everybody = Subject::Address { address: [127, 0, 0, 0].into(), bits: 8 };
-        world.limit(&[rule(everybody, [0, 0, 1])]);
-        (100..200).for_each(|xid| _ = world.frame(slot, &get(xid, "/", false)));
-        for second in 0..12 {
-            if pings {
-                world.frame(slot, &ping());
-            }
-            world.work(1000, slot);
-            world.handle(Input::Tick);
-            if pings {
-                assert_eq!(world.xids(slot), [-2, 100 + second], "one in a quarter of the timeout");
-            }
-        }
-        assert_eq!(world.tree.session_timeout_ms(session).is_some(), pings);
+    let mut world = World::new();
+    let (slot, session) = world.client();
+    let everybody = Subject::Address { address: [127, 0, 0, 0].into(), bits: 8 };
+    world.limit(&[rule(everybody, [0, 0, 1])]);
+    (100..200).for_each(|xid| _ = world.frame(slot, &get(xid, "/", false)));
+    for second in 0..12 {
+        world.frame(slot, &ping());
+        world.work(1000, slot);
+        world.handle(Input::Tick);
+        assert_eq!(world.xids(slot), [-2, 100 + second], "one in a quarter of the timeout");
+        world.front.review(world.now, &mut world.wires);
+        assert_eq!(world.front.poll_action(world.now), None);
     }
+    assert!(world.tree.session_timeout_ms(session).is_some());
 }
 
 #[test]
@@ -314,9 +317,9 @@ fn a_rule_that_only_counts_delays_nothing() {
 }
 
 #[test]
-fn a_frozen_client_expires_near_its_timeout_whatever_it_has_queued() {
+fn a_silent_throttled_client_is_closed_after_its_timeout_and_expires_one_timeout_later() {
     // The pool takes 20 MB. Of 60 MB, the rest trickles in from the sockets.
-    for (mut unread, closed, expired) in [(40, None, 4000..=6250), (120, Some(2750), 6750..=9000)] {
+    for mut unread in [10, 40, 120] {
         let mut world = World::new();
         let (slot, session) = world.client();
         world.limit(&[rule(below_q(), [0, 1, 0])]);
@@ -341,7 +344,7 @@ fn a_frozen_client_expires_near_its_timeout_whatever_it_has_queued() {
             world.handle(Input::Tick);
             world.tree.session_timeout_ms(session).is_none()
         });
-        assert_eq!(closed_ms, closed);
-        assert!(expired.contains(&expired_ms.unwrap()), "{expired_ms:?}");
+        assert_eq!(closed_ms, Some(4000));
+        assert!((8000..=10_250).contains(&expired_ms.unwrap()), "{expired_ms:?}");
     }
 }

@@ -108,6 +108,7 @@ impl Reactor {
             serial: _,
             is_readable: _,
             is_blocked: _,
+            is_unlimited: _,
             is_closed_by_peer: _,
             is_listed: _,
             is_heavy: _,

@@ -147,6 +147,13 @@ impl Reactor {
             (true, Pressure::Low) => SEALED_BYTES,
             (true, _) => LEAST_SEALED_BYTES,
         };
+        if front.flow().pressure() >= Pressure::High
+            && (connection.is_blocked || pending >= LONG_OUTPUT_BYTES)
+            && !std::mem::replace(&mut connection.is_unlimited, true)
+        {
+            // Output that the kernel takes needs no budget. 0 restores the system's default.
+            let _ = oxkeeper_kernel::sockets::limit_unsent(&connection.stream, 0);
+        }
         let ledger = &mut self.outputs.ledger;
         let sent = outlet.output.send(&mut connection.stream, at_once, SHARE_BYTES, ledger);
         let sent_bytes = pending - outlet.output.pending_bytes();
