@@ -1,6 +1,7 @@
 //! Sends a learner what it lacks: the transactions after its last one if the log reaches back so
 //! far and is not too long, otherwise a snapshot of the running tree; then the transactions from
-//! the leader's memory. If the tree is unavailable, a snapshot file and its log are sent instead.
+//! the leader's memory. If the tree lags or may hold uncommitted transactions, a snapshot file and
+//! its log are sent instead.
 //!
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
 
@@ -283,7 +284,11 @@ fn send_snapshot(
     take: Option<TakeSnapshot<'_>>,
     out: &mut Outflow<'_>,
 ) -> Result<Option<Replay>, SyncError> {
-    let stream = take.and_then(|take| {
+    // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
+    // is sent only if the files cannot serve, since the quorum may depend on this learner.
+    let open = || open_snapshot(&lock(store), job);
+    let file = if job.is_tree_committed { None } else { open().ok() };
+    let stream = take.filter(|_| file.is_none()).and_then(|take| {
         take(job.files_through)
             .inspect_err(|error| info!("Cannot stream the tree to a learner: {error}"))
             .ok()
@@ -295,7 +300,7 @@ fn send_snapshot(
         }
         None
     } else {
-        let Base { zxid, reader, log } = open_snapshot(&lock(store), job)?;
+        let Base { zxid, reader, log } = file.map_or_else(open, Ok)?;
         announce_snapshot(zxid, job, out)?;
         send_file(zxid, reader, out)?;
         log

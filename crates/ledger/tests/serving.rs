@@ -46,6 +46,7 @@ fn txn(zxid: Zxid, more: usize) -> Vec<u8> {
 /// A learner whose history ends with `peer_last`, and lacks what a file has through `last`.
 fn job(peer_last: Zxid, last: Zxid) -> SyncJob {
     SyncJob {
+        is_tree_committed: true,
         peer_last,
         is_ours: true,
         peer_mark: Mark::UNKNOWN,
@@ -281,6 +282,16 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
     });
     assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
     assert!(sent > 40 * 100, "the log behind the leader's own snapshot");
+}
+
+#[test]
+fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
+    let leader = Leader::new(40, 100);
+    let mut take = |_| panic!("the learner could not truncate this snapshot");
+    let means = Means { take: Some(&mut take), ..Means::default() };
+    let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
+    let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
+    assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
 }
 
 #[test]

@@ -52,6 +52,8 @@ pub struct SyncJob {
     pub cached: Vec<(Zxid, Bytes)>,
     /// The end of the committed history, to which the learner is brought.
     pub through: Zxid,
+    /// Whether the leader's tree is known to hold only committed transactions.
+    pub is_tree_committed: bool,
 }
 
 /// The first step of a catch-up.
@@ -233,6 +235,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
                 files_through: history.base().min(through),
                 cached: history.known(through).cloned().collect(),
                 through,
+                is_tree_committed: history.is_tree_committed(),
             };
             return outputs.push_back(Output::Peer(PeerStep::Synchronise { link, job }));
         }

@@ -48,6 +48,8 @@ pub(crate) struct History {
     /// Commits are final: the role is that of an established leader, or of a learner that is up to
     /// date.
     is_settled: bool,
+    /// The last commit of the last such role.
+    last_settled: Option<Zxid>,
     /// Transactions that are logged and not committed, oldest first. Bounded by the credit of the
     /// ensemble's connections.
     tail: VecDeque<(Zxid, Bytes)>,
@@ -69,6 +71,7 @@ impl History {
             begins: Begins::default(),
             committed_on_disk: None,
             is_settled: false,
+            last_settled: None,
             tail: VecDeque::new(),
             last_logged: last,
             last_committed: last,
@@ -172,7 +175,16 @@ impl History {
     /// Ends that with the role: commits of the next one are not final before [`History::settle`].
     pub fn unsettle(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
-        self.is_settled = false;
+        if std::mem::take(&mut self.is_settled) {
+            self.last_settled = Some(self.last_committed);
+        }
+    }
+
+    /// Returns whether a quorum is known to have committed all that was given to the tree. A start
+    /// applies the whole log, and a catch-up the history of a leader that may never be established.
+    pub fn is_tree_committed(&self) -> bool {
+        let known = [self.last_settled, self.committed_on_disk.map(|at| at.zxid)];
+        self.is_settled || known.contains(&Some(self.last_committed))
     }
 
     /// The transactions in memory up to a zxid, oldest first.

@@ -141,7 +141,7 @@ fn whatever_goes_wrong() {
         ("timed recoveries", sum.recoveries, 100),
         ("permitted disconnects", sum.disconnects, 1_000),
         ("disconnects for memory", sum.evictions, 5),
-        ("disconnects under rate limits", sum.unverifiable, 5),
+        ("disconnects under rate limits", sum.unverifiable, 1),
         ("clients turned away", sum.shut_out, 100),
         ("requests that waited for their turn", sum.delayed, 1_000),
         ("reloads", sum.reloads.done, 120),

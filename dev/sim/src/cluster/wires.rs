@@ -290,7 +290,7 @@ impl Cluster {
         let mut pieces = Vec::new();
         let mut take = |_| Ok(member.stream_snapshot());
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
-        let take = self.random.one_in(2).then_some(&mut take as _);
+        let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
         let means = Means { take, ..Means::default() };
         let outcome = synchronise_within(&store, job, means, &mut |piece| {
             pieces.push(piece.to_vec());
