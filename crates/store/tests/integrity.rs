@@ -177,9 +177,12 @@ fn nothing_is_repaired_beside_foreign_files_or_in_another_place() {
 }
 
 #[test]
-fn another_process_finds_an_emptied_log() {
+fn another_process_skips_an_incomplete_snapshot_and_finds_an_emptied_log() {
     let server = Running::start();
     let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.top));
+    for name in ["snapshot.3", "snapshot.2.md5"] {
+        fs::write(server.path(name), "ZKSN").unwrap();
+    }
     verify().unwrap();
     fs::write(server.path(OPEN), "").unwrap();
     verify().unwrap_err();

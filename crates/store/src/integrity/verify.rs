@@ -77,13 +77,17 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
     let directory = directories.snapshots();
     let committed = EpochFiles::new(disk, &directory, None).last_committed();
     let snapshots = disk.list(&directory)?.into_iter();
-    let newest = snapshots.filter_map(|it| Some((names::snapshot_zxid(&it.name)?, it.name))).max();
-    let (base, name) = newest.ok_or_else(|| io::Error::other("there is no snapshot"))?;
-    snapshot::verify(disk, &directory.join(&name))
-        .map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+    let mut snapshots: Vec<_> =
+        snapshots.filter_map(|it| Some((names::snapshot_zxid(&it.name)?, it.name))).collect();
+    snapshots.sort();
+    // A start skips an incomplete snapshot, such as a killed ZooKeeper leaves.
+    let intact =
+        snapshots.iter().rfind(|(_, name)| snapshot::verify(disk, &directory.join(name)).is_ok());
+    let &(base, _) = intact.ok_or_else(|| io::Error::other("there is no intact snapshot"))?;
+    let newest = snapshots.last().map(|(zxid, _)| *zxid);
     let logs = needed_logs(disk, directories, base)?;
     let last = read_logs(disk, directories, base, &logs, None)?.last;
-    match committed.max(logs.last().copied()).filter(|reached| *reached > last) {
+    match committed.max(newest).max(logs.last().copied()).filter(|reached| *reached > last) {
         Some(zxid) => Err(io::Error::other(format!("they end at zxid {last}, before {zxid}"))),
         None => Ok(()),
     }
