@@ -29,4 +29,4 @@ pub use reader::{Arrival, LinkReader};
 pub use receive::{Received, SnapshotReceiver};
 pub use replay::{Reached, Stop, place, replay, replay_to, write_whole};
 pub use standing::claims;
-pub use stream::{SharedTree, SnapshotStream};
+pub use stream::{SharedTree, SnapshotStream, WaitForRoom};

@@ -25,6 +25,9 @@ pub trait SharedTree {
     fn with_tree_mut<R>(&self, change: impl FnOnce(&mut Tree) -> R) -> R;
 }
 
+/// Waits briefly for the learner, and returns whether it can take another chunk.
+pub type WaitForRoom = Box<dyn Fn() -> bool>;
+
 /// The body of a snapshot that is produced while it is sent.
 pub struct SnapshotStream {
     /// The last transaction that it contains.
@@ -40,11 +43,15 @@ impl SnapshotStream {
         tree: Arc<impl SharedTree + 'static>,
         store: Arc<Mutex<Store>>,
         max_saved_bytes: usize,
+        wait_for_room: WaitForRoom,
     ) -> Self {
         let view = tree.with_tree_mut(Tree::begin_view);
         let zxid = view.zxid();
-        let source = Source { tree, view: Some(view), saved_bytes: 0 };
-        Self { zxid, chunks: Box::new(Chunks { source, store, max_saved_bytes, spill: None }) }
+        let source = Source { tree, view: Some(view) };
+        Self {
+            zxid,
+            chunks: Box::new(Chunks { source, store, max_saved_bytes, wait_for_room, spill: None }),
+        }
     }
 
     /// Serialises a small tree at once.
@@ -60,7 +67,6 @@ impl SnapshotStream {
 struct Source<T: SharedTree> {
     tree: Arc<T>,
     view: Option<View>,
-    saved_bytes: usize,
 }
 
 impl<T: SharedTree> Source<T> {
@@ -68,13 +74,16 @@ impl<T: SharedTree> Source<T> {
         let Some(view) = &mut self.view else { return Ok(None) };
         let mut chunk = Vec::with_capacity(CHUNK_BYTES + 4096);
         let is_last = self.tree.with_tree(|tree| {
-            self.saved_bytes = view.saved_bytes(tree)?;
-            Some(view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
+            view.saved_bytes(tree).map(|_| view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
         });
         if is_last.ok_or_else(|| io::Error::other("the tree was replaced during the transfer"))? {
             self.end();
         }
         Ok(Some(chunk))
+    }
+
+    fn saved_bytes(&self) -> Option<usize> {
+        self.tree.with_tree(|tree| self.view.as_ref()?.saved_bytes(tree))
     }
 
     fn end(&mut self) {
@@ -130,25 +139,36 @@ struct Chunks<T: SharedTree> {
     source: Source<T>,
     store: Arc<Mutex<Store>>,
     max_saved_bytes: usize,
+    wait_for_room: WaitForRoom,
     spill: Option<Spill>,
 }
 
 impl<T: SharedTree> Chunks<T> {
     fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
-        if self.spill.is_none() && self.source.saved_bytes > self.max_saved_bytes {
+        // The tree keeps saving znodes while the learner is stalled, so the wait happens here.
+        self.spill_if_needed()?;
+        while self.source.view.is_some() && !(self.wait_for_room)() {
+            self.spill_if_needed()?;
+        }
+        match &mut self.spill {
+            None => self.source.read(),
+            Some(spill) if spill.sent == spill.written && self.source.view.is_none() => Ok(None),
+            Some(spill) => spill.pop().map(Some),
+        }
+    }
+
+    fn spill_if_needed(&mut self) -> io::Result<()> {
+        if self.spill.is_none() && self.source.saved_bytes() > Some(self.max_saved_bytes) {
             log::info!("Spilling the snapshot for a slow learner to a temporary file");
             let file = self.store.lock().unwrap_or_else(PoisonError::into_inner).spill_file()?;
             self.spill = Some(Spill::new(file));
         }
-        let Some(spill) = &mut self.spill else { return self.source.read() };
+        let Some(spill) = &mut self.spill else { return Ok(()) };
         for _ in 0..SPILLED_CHUNKS {
-            match self.source.read()? {
-                Some(chunk) => spill.push(&chunk)?,
-                None if spill.sent == spill.written => return Ok(None),
-                None => break,
-            }
+            let Some(chunk) = self.source.read()? else { break };
+            spill.push(&chunk)?;
         }
-        spill.pop().map(Some)
+        Ok(())
     }
 }
 

@@ -449,7 +449,9 @@ fn body(chunks: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Vec<u8> {
 fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
-    let begin = || SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000).chunks;
+    let begin = || {
+        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, Box::new(|| true)).chunks
+    };
     let files = || leader.disk.list(Path::new(DIRECTORY)).unwrap();
     let (writes, files_before) = (leader.disk.counts().writes, files());
     let mut slow = begin();
@@ -457,12 +459,7 @@ fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
     let expected = body(begin());
     assert_eq!(leader.disk.counts().writes, writes, "nothing is spilled within the bound");
 
-    for counter in 1..=100 {
-        let header = TxnHeader { zxid: at(100 + counter).0, ..TxnHeader::default() };
-        let txn = Txn::Delete(DeleteTxn { path: Some(format!("/n{counter}").into()) });
-        let logged = LoggedTxn { header, txn, digest: None };
-        tree.0.lock().unwrap().apply(&logged, &mut NoopSink);
-    }
+    delete_all(&tree);
     sent.extend(body(slow.by_ref().take(2)));
     assert!(sent.len() < expected.len() / 2 && !tree.with_tree(Tree::has_view));
     assert_eq!(files(), files_before, "a crash would leave no file behind");
@@ -470,11 +467,37 @@ fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
     assert!(sent == expected);
 }
 
+fn delete_all(tree: &Arc<impl SharedTree>) {
+    for counter in 1..=100 {
+        let header = TxnHeader { zxid: at(100 + counter).0, ..TxnHeader::default() };
+        let txn = Txn::Delete(DeleteTxn { path: Some(format!("/n{counter}").into()) });
+        let logged = LoggedTxn { header, txn, digest: None };
+        tree.with_tree_mut(|tree| tree.apply(&logged, &mut NoopSink));
+    }
+}
+
+#[test]
+fn a_stream_spills_while_its_learner_is_stalled() {
+    let _turn = TURN.lock();
+    let (leader, tree) = (Leader::new(0, 0), locked_tree());
+    let expected = body(tree.with_tree_mut(SnapshotStream::buffered).chunks);
+    let changed = std::cell::Cell::new(Some(tree.clone()));
+    let stall = Box::new(move || {
+        delete_all(&changed.take().expect("the view ends after one wait"));
+        false
+    });
+    assert!(
+        body(SnapshotStream::begin(tree, leader.store.clone(), 100_000, stall).chunks) == expected
+    );
+}
+
 #[test]
 fn a_stream_ends_with_its_learner_or_its_tree() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
-    let begin = || SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000).chunks;
+    let begin = || {
+        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, Box::new(|| true)).chunks
+    };
     drop(begin());
     assert!(!tree.with_tree(Tree::has_view));
 

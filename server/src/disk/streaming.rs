@@ -1,7 +1,7 @@
 //! Opens the snapshots that are streamed from the running tree to learners.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use oxkeeper_ledger::{SharedTree, SnapshotStream};
+use oxkeeper_ledger::{SharedTree, SnapshotStream, WaitForRoom};
 use oxkeeper_proto::Zxid;
 use oxkeeper_tree::Tree;
 use std::io;
@@ -27,7 +27,11 @@ impl SharedTree for Dispatcher {
 ///
 /// # Errors
 /// The tree lags, or may hold transactions that are not committed.
-pub fn begin(dispatcher: &Arc<Dispatcher>, through: Zxid) -> io::Result<SnapshotStream> {
+pub fn begin(
+    dispatcher: &Arc<Dispatcher>,
+    through: Zxid,
+    wait: WaitForRoom,
+) -> io::Result<SnapshotStream> {
     let services = &dispatcher.services;
     let begun = Instant::now();
     while dispatcher.tree().last_zxid() < through {
@@ -36,7 +40,8 @@ pub fn begin(dispatcher: &Arc<Dispatcher>, through: Zxid) -> io::Result<Snapshot
         }
         std::thread::sleep(Duration::from_millis(1));
     }
-    let stream = SnapshotStream::begin(dispatcher.clone(), services.store.clone(), MAX_SAVED_BYTES);
+    let stream =
+        SnapshotStream::begin(dispatcher.clone(), services.store.clone(), MAX_SAVED_BYTES, wait);
     // `only-committed-is-served`. The role is checked after the state is fixed, since it can end at
     // any time. A leader that is not established yet may need this learner for its quorum. Its tree
     // holds only transactions of the history that it offers.

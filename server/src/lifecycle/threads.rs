@@ -82,8 +82,8 @@ pub fn start_helpers(
     if let Some(links) = &dispatcher.links {
         // A strong reference would keep the dispatcher alive through its own links.
         let dispatcher = Arc::downgrade(dispatcher);
-        let take_snapshot = move |through| match dispatcher.upgrade() {
-            Some(dispatcher) => streaming::begin(&dispatcher, through),
+        let take_snapshot = move |through, wait| match dispatcher.upgrade() {
+            Some(dispatcher) => streaming::begin(&dispatcher, through, wait),
             None => Err(std::io::Error::other("the server is being stopped")),
         };
         links.snapshotter.get_or_init(|| Box::new(take_snapshot));

@@ -357,22 +357,26 @@ impl Link {
         self.lock().is_synchronising = true;
     }
 
+    /// Waits for a short time at most. Returns whether [`Self::send_synchronisation`] would not block.
+    pub fn wait_for_room(&self) -> bool {
+        let mut state = self.lock();
+        if state.unsent_bytes() <= SYNC_WINDOW_BYTES || state.has_failed {
+            return true;
+        }
+        state.has_waiter = true;
+        let woken = self.writable.wait_timeout(state, SYNC_CHECK_INTERVAL);
+        woken.unwrap_or_else(PoisonError::into_inner).0.has_waiter = false;
+        false
+    }
+
     /// Sends a part of the synchronisation. Blocks while too many bytes are unsent.
     ///
     /// # Errors
     /// The link has failed.
     pub fn send_synchronisation(&self, bytes: &[u8]) -> io::Result<()> {
+        while !self.wait_for_room() {}
         {
             let mut state = self.lock();
-            while state.unsent_bytes() > SYNC_WINDOW_BYTES && !state.has_failed {
-                state.has_waiter = true;
-                state = self
-                    .writable
-                    .wait_timeout(state, SYNC_CHECK_INTERVAL)
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .0;
-            }
-            state.has_waiter = false;
             if state.has_failed {
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }

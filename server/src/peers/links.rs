@@ -7,7 +7,9 @@
 use super::link::Link;
 use super::progress::{Progress, progress_packet};
 use log::{info, warn};
-use oxkeeper_ledger::{Means, Received, Served, SnapshotStream, SyncError, synchronise_within};
+use oxkeeper_ledger::{
+    Means, Received, Served, SnapshotStream, SyncError, WaitForRoom, synchronise_within,
+};
 use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_proto::Zxid;
@@ -37,7 +39,7 @@ pub enum Task {
 }
 
 /// Begins a snapshot of the running tree that reaches a zxid.
-pub type Snapshotter = dyn Fn(Zxid) -> io::Result<SnapshotStream> + Send + Sync;
+pub type Snapshotter = dyn Fn(Zxid, WaitForRoom) -> io::Result<SnapshotStream> + Send + Sync;
 
 /// All open links of a server.
 pub struct Links {
@@ -202,7 +204,10 @@ impl Synchronisation {
             Ok(())
         };
         let mut take = |through| match self.links.snapshotter.get() {
-            Some(snapshotter) => snapshotter(through),
+            Some(snapshotter) => {
+                let link = self.link.clone();
+                snapshotter(through, Box::new(move || link.wait_for_room()))
+            }
             None => Err(io::Error::other("the server is starting")),
         };
         let mut attempts = LOG_ATTEMPTS;
