@@ -4,6 +4,7 @@
 //! each. [`verify`] also verifies their checksums. [`Store::prepare_repair`] and
 //! [`Store::finish_repair`] surround the snapshot that replaces lost files.
 
+mod copy_back;
 mod inventory;
 mod repair;
 mod verify;
@@ -26,6 +27,13 @@ pub struct Damage {
     /// What is wrong with it.
     pub defect: Defect,
     part: Part,
+}
+
+impl Damage {
+    /// Returns whether transactions may be lost with the file. An epoch file holds none.
+    pub fn affects_history(&self) -> bool {
+        self.part != Part::Epoch
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +93,7 @@ impl Store {
         let mut note = |part, path, defect: Option<Defect>| {
             found.extend(defect.map(|defect| Damage { path, defect, part }));
         };
-        for path in self.inventory.devices.keys() {
+        for path in self.inventory.places.keys() {
             let exists = self.disk.identity(path).map(|_| true);
             note(Part::Directory, path.clone(), Defect::of(exists)?);
         }

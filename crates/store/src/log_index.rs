@@ -15,6 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const STEP_BYTES: u64 = 4 << 20;
 /// 16 GiB of log.
 const MOST_PLACES: usize = 4096;
+/// Bounds the descriptors from which removed logs can be copied back.
+const MAX_KEPT_LOGS: usize = 16;
 
 /// The beginning of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,29 @@ impl LogIndex {
         }
         push(&mut notes.logs, log);
         notes.announced = None;
+        if let Some(old) = notes.logs.iter_mut().nth_back(MAX_KEPT_LOGS) {
+            old.kept = None;
+        }
+    }
+
+    /// Replaces what is known of a log.
+    pub(crate) fn update(&self, log: KnownLog) {
+        if let Some(known) = self.lock().logs.iter_mut().rfind(|known| known.first == log.first) {
+            *known = log;
+        }
+    }
+
+    /// Closes the logs that a snapshot covers, so that a purge frees their space.
+    pub(crate) fn close_unneeded(&self, base: Zxid) {
+        let mut notes = self.lock();
+        let from = needed_from(notes.logs.iter().map(|log| log.first), base);
+        let needed = notes.logs.get(from).map(|log| log.first);
+        let is_unneeded = |log: &KnownLog| Some(log.first) < needed || log.is_covered_by(base);
+        let unneeded = notes.logs.iter_mut().filter(|log| is_unneeded(log));
+        let files: Vec<_> = unneeded.filter_map(|log| log.kept.take()).collect();
+        // Closing a removed file frees its space, for which the log writer must not wait.
+        drop(notes);
+        drop(files);
     }
 
     /// Notes where the newest log ends; see [`KnownLog::set_end`].

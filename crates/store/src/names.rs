@@ -39,6 +39,8 @@ pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
 pub const ADOPTING: &str = "oxkeeper.adopting";
 /// The prefix of files that are no longer part of the history.
 pub const ASIDE_PREFIX: &str = "oxkeeper.aside.";
+/// The prefix of a snapshot that was saved at an exit with damaged files. No start loads it.
+pub const RESCUE_PREFIX: &str = "oxkeeper.rescue.";
 
 /// The compression of a snapshot, which is the last part of its name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -168,6 +168,8 @@ fn nothing_is_repaired_beside_foreign_files_or_in_another_place() {
     while created().is_some_and(|created| created <= now) {
         replace_by_copy(&restored);
     }
+    server.store().reclaim_directories().expect("no start reads an obsolete snapshot");
+    fs::remove_file(server.path(SNAPSHOT)).unwrap();
     assert!(created().is_none() || obstacle().contains("snapshot.0"));
 
     let log = directories(&server.top).log;
@@ -202,4 +204,28 @@ fn appends_and_rolls_during_a_check_are_no_damage() {
             assert_eq!(verify(&store).unwrap(), []);
         }
     });
+}
+
+#[test]
+fn removed_files_are_copied_back() {
+    let mut server = Running::start();
+    server.log.roll().unwrap();
+    let paths = [SNAPSHOT, CLOSED, OPEN].map(|name| server.path(name));
+    let read = || paths.each_ref().map(|path| fs::read(path).unwrap());
+    let before = read();
+    for removed in [&paths[..], &paths[1..], &paths[..1]] {
+        removed.iter().for_each(|path| fs::remove_file(path).unwrap());
+        server.store().copy_back().unwrap();
+        assert!(read() == before && verify(&server.store).unwrap().is_empty());
+    }
+    assert_eq!(server.crash_and_start().0.found().last, LAST);
+}
+
+#[test]
+fn a_replaced_lock_file_is_locked_again() {
+    let server = Running::start();
+    let lock = server.path("oxkeeper.lock");
+    replace_by_copy(&lock);
+    server.store().reclaim_directories().unwrap();
+    assert!(RealDisk::shared().lock(&lock).unwrap().is_none());
 }

@@ -4,6 +4,7 @@
 //! would not do: some file systems renumber closed files, and an exact copy is as good as the
 //! original. Only the open log must be the same inode, because appends go there.
 
+use super::copy_back::KeptFile;
 use super::repair::Gap;
 use super::{Damage, Part};
 use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, read_full};
@@ -55,6 +56,7 @@ pub(crate) struct KnownLog {
     pub(super) identity: Option<Identity>,
     fingerprint: Option<Fingerprint>,
     writer: Option<Weak<dyn DiskFile>>,
+    pub kept: Option<KeptFile>,
 }
 
 impl KnownLog {
@@ -65,6 +67,7 @@ impl KnownLog {
             identity: disk.identity(path).ok(),
             fingerprint: Fingerprint::of_log(&**file).ok(),
             writer: Some(Arc::downgrade(file)),
+            kept: KeptFile::open(disk, path),
             ..Self::default()
         }
     }
@@ -107,6 +110,8 @@ pub(super) struct Base {
     pub zxid: Zxid,
     pub path: PathBuf,
     fingerprint: Option<Fingerprint>,
+    pub identity: Option<Identity>,
+    pub kept: Option<KeptFile>,
     /// A file that was created after this is somebody else's, unless we know of it.
     pub noted_at: SystemTime,
 }
@@ -118,14 +123,31 @@ impl Base {
     }
 }
 
+/// The identities of a `version-2` directory, its parent and its lock file.
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    pub directory: Identity,
+    pub parent: Identity,
+    pub lock: Option<Identity>,
+}
+
+impl Place {
+    pub fn of(disk: &DiskRef, path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            directory: disk.identity(path)?,
+            parent: disk.identity(path.parent().unwrap_or(path))?,
+            lock: disk.identity(&path.join(names::LOCK)).ok(),
+        })
+    }
+}
+
 /// Everything but the logs, which are in the [`LogIndex`](crate::log_index::LogIndex).
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(super) base: Option<Base>,
     /// Changes with the base, and so whenever the history is truncated or replaced.
     pub(super) generation: u64,
-    /// The device of each `version-2` directory, and the identity of its parent.
-    pub(super) devices: BTreeMap<PathBuf, (u64, Identity)>,
+    pub(super) places: BTreeMap<PathBuf, Place>,
     /// The files that the last verification has rejected.
     pub(super) corrupt: Vec<Damage>,
     pub(super) gap: Option<Gap>,
@@ -158,8 +180,8 @@ impl Store {
         for parent in BTreeSet::from([&self.directories.data, &self.directories.log]) {
             let path = parent.join(names::VERSION_DIRECTORY);
             found.extend(self.disk.list(&path)?.into_iter().map(|entry| entry.name));
-            let place = (self.disk.identity(&path)?.device, self.disk.identity(parent)?);
-            self.inventory.devices.insert(path, place);
+            let place = Place::of(&self.disk, &path)?;
+            self.inventory.places.insert(path, place);
         }
         let found = || found.iter().map(String::as_str);
         self.inventory.later_snapshots().extend(found().filter_map(names::snapshot_zxid));
@@ -178,6 +200,8 @@ impl Store {
             if at >= first_needed {
                 let file = self.disk.open(&self.log_path(first), OpenMode::Read)?;
                 log.fingerprint = Some(Fingerprint::of_log(&*file)?);
+                log.identity = self.disk.identity(&self.log_path(first)).ok();
+                log.kept = Some(KeptFile(file));
             }
             self.index.begin_log(log);
         }
@@ -189,11 +213,13 @@ impl Store {
         let Some(zxid) = names::snapshot_zxid(name) else { return };
         let path = self.directories.snapshots().join(name);
         let fingerprint = Fingerprint::of_snapshot(&self.disk, &path).ok();
+        let (identity, kept) = (self.disk.identity(&path).ok(), KeptFile::open(&self.disk, &path));
+        self.index.close_unneeded(zxid);
         // The clock of a file server may be ahead of ours.
-        let created = self.disk.identity(&path).ok().and_then(|identity| identity.created);
+        let created = identity.and_then(|identity| identity.created);
         let noted_at = created.into_iter().fold(SystemTime::now(), SystemTime::max);
         let inventory = &mut self.inventory;
-        inventory.base = Some(Base { zxid, path, fingerprint, noted_at });
+        inventory.base = Some(Base { zxid, path, fingerprint, identity, kept, noted_at });
         inventory.generation += 1;
         inventory.later_snapshots().retain(|later| *later > zxid);
         inventory.corrupt.retain(|damage| !matches!(damage.part, Part::Snapshot(_)));

@@ -1,10 +1,13 @@
 //! The steps before and after the snapshot that replaces lost or corrupt files. None of them
 //! deletes a file.
 
+use super::inventory::Place;
 use super::{Damage, Part};
+use crate::atomic_file::write_atomically;
 use crate::disk::{Entry, OpenMode};
 use crate::log_directory::Logs;
-use crate::names;
+use crate::names::{self, Compression};
+use crate::snapshot::SnapshotWriter;
 use crate::store::{Store, lock};
 use oxkeeper_proto::Zxid;
 use std::io;
@@ -40,34 +43,75 @@ impl Store {
     /// # Errors
     /// They are on another file system now, hold somebody else's files, or cannot be written.
     pub fn reclaim_directories(&mut self) -> io::Result<()> {
-        for (path, (device, parent_identity)) in &self.inventory.devices {
-            let parent = path.parent().unwrap_or(path);
-            let exists = self.disk.exists(path)?;
-            // An unmounted volume leaves an empty mount point, whose files the next mount hides.
-            let is_original = match exists {
-                true => self.disk.identity(path)?.device == *device,
-                false => (self.disk.identity(parent))
-                    .is_ok_and(|found| found == *parent_identity && found.device == *device),
-            };
-            if !is_original {
-                let parent = parent.display();
-                return Err(io::Error::other(format!("{parent} was removed or unmounted")));
-            }
-            if !exists {
-                self.disk.create_directories(path)?;
-                self.disk.sync_directory(parent)?;
-            }
-        }
+        self.inventory.places.keys().try_for_each(|path| self.ensure_directory(path))?;
         self.refuse_later_files()?;
-        self.refuse_files(|path, entry| self.is_copied_in(path, entry))?;
-        for path in self.inventory.devices.keys() {
-            if !self.disk.exists(&path.join(names::LOCK))? {
+        self.refuse_restored_files()?;
+        for (path, place) in &mut self.inventory.places {
+            if Place::of(&self.disk, path)?.lock != place.lock {
                 self.locks.push(lock(&self.disk, path).map_err(io::Error::other)?);
             }
+            *place = Place::of(&self.disk, path)?;
             // The process would exit if it could not create the next log.
             let probe = path.join(format!("{}probe", names::TEMPORARY_PREFIX));
             self.disk.open(&probe, OpenMode::Create)?;
             self.disk.remove(&probe)?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless a `version-2` directory is on its original file system. Creates a removed one.
+    fn ensure_directory(&self, path: &Path) -> io::Result<()> {
+        let (known, parent) = (self.inventory.places[path], path.parent().unwrap_or(path));
+        let exists = self.disk.exists(path)?;
+        // An unmounted volume leaves an empty mount point, whose files the next mount hides.
+        let is_original = match exists {
+            true => self.disk.identity(path)?.device == known.directory.device,
+            false => (self.disk.identity(parent))
+                .is_ok_and(|found| found == known.parent && found.device == known.directory.device),
+        };
+        if !is_original {
+            let parent = parent.display();
+            return Err(io::Error::other(format!("{parent} was removed or unmounted")));
+        }
+        if !exists {
+            self.disk.create_directories(path)?;
+            self.disk.sync_directory(parent)?;
+        }
+        Ok(())
+    }
+
+    fn is_replaced(&self, directory: &Path) -> bool {
+        let known = self.inventory.places[directory].directory;
+        self.disk.identity(directory).is_ok_and(|found| found != known)
+    }
+
+    /// Returns whether a directory with another history has taken the place of the snapshots'.
+    pub fn is_displaced(&self) -> bool {
+        self.is_replaced(&self.directories.snapshots())
+            && self.check().is_ok_and(|damage| !damage.is_empty())
+            && self.refuse_restored_files().is_err()
+    }
+
+    /// Begins a snapshot that no start loads and no purge removes.
+    ///
+    /// # Errors
+    /// The original file system is gone, or cannot be written.
+    pub fn rescue_writer(&self, zxid: Zxid) -> io::Result<SnapshotWriter> {
+        let (directory, plain) = (self.directories.snapshots(), Compression::None);
+        self.ensure_directory(&directory)?;
+        let name = format!("{}{}", names::RESCUE_PREFIX, names::snapshot_name(zxid, plain));
+        SnapshotWriter::create_as(&self.disk, &directory, zxid, name, plain)
+    }
+
+    /// Writes a member's `myid` again if it is missing.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn restore_my_id(&self, id: i64) -> io::Result<()> {
+        let data = &self.directories.data;
+        if !self.disk.exists(&data.join("myid"))? {
+            write_atomically(&self.disk, data, "myid", format!("{id}\n").as_bytes())?;
+            log::warn!("Restored the removed file {}/myid", data.display());
         }
         Ok(())
     }
@@ -82,26 +126,39 @@ impl Store {
         })
     }
 
-    /// Returns whether somebody else has created this log or snapshot. A restored backup has names
-    /// that we have used, so only the time of creation tells.
-    fn is_copied_in(&self, path: &Path, Entry { name, size, .. }: &Entry) -> bool {
-        let Some(base) = &self.inventory.base else { return false };
-        if *size == 0 || !(names::is_plain_log(name) || names::is_plain_snapshot(name)) {
-            return false;
-        }
-        let Ok(found) = self.disk.identity(path) else { return false };
-        let is_ours = || match names::log_zxid(name) {
-            Some(log) => self.index.find(log).map_or(self.index.may_own(log), |known| {
-                known.identity.is_some_and(|known| known.created == found.created)
-            }),
-            None => names::snapshot_zxid(name)
-                .is_some_and(|zxid| self.inventory.later_snapshots().contains(&zxid)),
-        };
-        found.created > Some(base.noted_at) && !is_ours()
+    /// Fails if a start would read a log or snapshot that somebody else has put there. A restored
+    /// backup has names that we have used, so only the identity of a file tells.
+    fn refuse_restored_files(&self) -> io::Result<()> {
+        let Some(base) = &self.inventory.base else { return Ok(()) };
+        let loaded = self.newest_snapshot_file(|_| true).ok().flatten().map(|(zxid, _)| zxid);
+        let logs = self.logs()?.into_iter().map(|(first, _)| first);
+        let first_read = logs.filter(|first| Some(*first) <= loaded).max();
+        self.refuse_files(|path, Entry { name, size, .. }| {
+            let known = match (names::log_zxid(name), names::snapshot_zxid(name)) {
+                (Some(log), _) if names::is_plain_log(name) && Some(log) >= first_read => {
+                    match self.index.find(log) {
+                        None if self.index.may_own(log) => return false,
+                        known => known.and_then(|known| known.identity),
+                    }
+                }
+                _ if path == base.path => base.identity,
+                // Later ones are ours or refused, and the base has another name once compressed.
+                (_, Some(zxid)) if zxid >= base.zxid => return false,
+                (_, zxid) if names::is_plain_snapshot(name) && zxid >= loaded => None,
+                _ => return false,
+            };
+            let is_moved_in = path.parent().is_some_and(|directory| self.is_replaced(directory));
+            *size > 0
+                && self.disk.identity(path).is_ok_and(|found| match known {
+                    _ if is_moved_in => known != Some(found),
+                    Some(known) => known.created != found.created,
+                    None => found.created > Some(base.noted_at),
+                })
+        })
     }
 
     fn refuse_files(&self, is_foreign: impl Fn(&Path, &Entry) -> bool) -> io::Result<()> {
-        for directory in self.inventory.devices.keys() {
+        for directory in self.inventory.places.keys() {
             for entry in self.disk.list(directory)? {
                 let path = directory.join(&entry.name);
                 if is_foreign(&path, &entry) {
@@ -137,8 +194,8 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the damaged logs out of the history, and restores the epoch files. A snapshot must
-    /// have been written since the damage was found: an epoch vouches for the history.
+    /// Takes the damaged logs out of the history, and restores the epoch files. If the history
+    /// was damaged, a snapshot must have been written since: an epoch vouches for the history.
     ///
     /// # Errors
     /// When the disk fails. The call can be repeated.

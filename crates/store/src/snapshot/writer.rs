@@ -53,7 +53,7 @@ impl SnapshotWriter {
         Self::create_as(disk, directory, zxid, name, Compression::None)
     }
 
-    fn create_as(
+    pub(crate) fn create_as(
         disk: &DiskRef,
         directory: &Path,
         zxid: Zxid,
