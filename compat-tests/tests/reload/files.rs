@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use oxkeeper_compat_tests::ensemble::Ensemble;
 use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
@@ -69,6 +69,8 @@ fn without_a_repair_there_is_no_reload_and_no_write() {
     assert!(writer.try_reply().is_none_or(|(error, _)| error != 0));
     reader.must(&request::read(op::EXISTS, "/before", false));
 
+    assert!(!server.log().contains("No space left"));
+
     fs::remove_file(files.join("snapshot.ffff")).expect("written");
     reload(server);
     reader.must(&request::create("/refused", ""));
@@ -84,6 +86,7 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
         let mut client = Client::open(member.server.address());
         let data = member.server.data_directory();
         fs::rename(data.join("version-2"), data.join("gone")).expect("our files");
+        fs::remove_file(data.join("myid")).expect("our file");
         reload(&member.server);
         client.must(&request::create(&format!("/{index}"), ""));
     }
@@ -92,4 +95,64 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     (0..2).for_each(|index| ensemble.spawn(index));
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
     assert_has(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
+}
+
+fn files_named(server: &Server, prefix: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(server.data_directory().join("version-2")).expect("our files");
+    let named = files.flatten().filter(|it| it.file_name().to_string_lossy().starts_with(prefix));
+    named.map(|file| file.path()).collect()
+}
+
+#[test]
+fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
+    let Standalone { server, .. } = &mut Standalone::start(|options| options);
+    let [files, backup, old] =
+        ["version-2", "backup", "old"].map(|name| server.data_directory().join(name));
+    let mut client = Client::open(server.address());
+    client.must(&request::create("/before", ""));
+    fs::create_dir(&backup).expect("writable");
+    for name in ["snapshot.0", "log.1"] {
+        fs::copy(files.join(name), backup.join(name)).expect("our files");
+    }
+    client.must(&request::create("/undone", ""));
+    server.terminate();
+    server.restart();
+    Client::open(server.address()).must(&request::create("/later", ""));
+    server.pause();
+    fs::rename(&files, old).and_then(|()| fs::rename(backup, &files)).expect("our files");
+    server.resume();
+
+    assert!(!server.terminate().success());
+    server.restart();
+    assert_eq!(files_named(server, "oxkeeper.rescue.snapshot.").len(), 1);
+    assert_has(server, &["/before"]);
+    Client::open(server.address()).must(&request::create("/undone", ""));
+}
+
+#[test]
+fn members_repair_their_logs_in_an_election() {
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("election repairs", &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    let [first, second] = [0, 1].map(|index| &ensemble.members[index].server);
+    let mut client = Client::open(second.address());
+    client.must(&request::create("/before", ""));
+    for server in [first, second] {
+        server.wait_for_log("Creating new log file");
+    }
+    files_named(first, "log.").iter().for_each(|log| fs::remove_file(log).expect("a log"));
+    files_named(second, "log.").iter().for_each(|log| fs::write(log, "").expect("a log"));
+    ensemble.kill(2);
+    (0..2).for_each(|index| ensemble.members[index].server.wait_for_log("complete again"));
+    (0..2).for_each(|index| ensemble.kill(index));
+    (0..2).for_each(|index| ensemble.spawn(index));
+    let leader = ensemble.wait_for_leader_among(&[0, 1]);
+    let server = &ensemble.members[leader].server;
+    assert_has(server, &["/before"]);
+
+    // A snapshot does not help against a foreign epoch.
+    let snapshots = files_named(server, "snapshot.").len();
+    fs::write(server.data_directory().join("version-2/acceptedEpoch"), "77").expect("writable");
+    assert_eq!(try_reload(server.process_id()).code, Some(BROKEN));
+    assert_eq!(files_named(server, "snapshot.").len(), snapshots);
 }

@@ -331,6 +331,13 @@ impl Peer {
             .map(|committed| (committed, history.begins().clone()))
     }
 
+    /// Returns the last zxid that was given to the tree, if a quorum is known to have committed it.
+    pub fn committed_tree(&self) -> Option<Zxid> {
+        let history = &self.shared.history;
+        let is_known = self.shared.standing != Standing::Gap && !self.shared.is_replacing();
+        (is_known && history.is_tree_committed()).then(|| history.last_committed())
+    }
+
     /// Returns whether there is no output.
     #[inline]
     pub fn is_done(&self) -> bool {

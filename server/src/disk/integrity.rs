@@ -2,12 +2,13 @@
 //! snapshot from memory.
 
 use crate::disk::last_committed::record;
-use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::snapshots::{SnapshotRequests, Taken};
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
+use oxkeeper_ledger::write_whole;
 use oxkeeper_monitor::health::{FileDamage, Repair};
 use oxkeeper_store::Store;
 use oxkeeper_store::integrity::{Damage, verify};
@@ -49,17 +50,10 @@ impl FileGuard {
         let services = &self.dispatcher.services;
         let mut repairs = 0;
         while let Some(damage) = self.find(depth)?.first() {
-            let earlier = services.health.file_damage().filter(|it| it.repair != Repair::Done);
-            let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
-            let what = damage.to_string();
-            let found = FileDamage { what, since_ms, repair: Repair::Running };
-            if earlier.is_none() {
-                warn!("Data files are damaged: {damage}. Trying to write a snapshot from memory");
-                services.health.set_file_damage(found.clone());
-            }
+            let (found, is_retry) = report(&self.dispatcher, damage);
             repairs += 1;
             let outcome = match repairs {
-                ..=MAX_REPAIRS => self.repair(earlier.is_some()),
+                ..=MAX_REPAIRS => self.repair(is_retry),
                 _ => Err(io::Error::other("the files were damaged again")),
             };
             if let Err(error) = outcome {
@@ -72,6 +66,13 @@ impl FileGuard {
         services.log_gate.set_held(false);
         if let Some(damage) = services.health.file_damage().filter(|it| it.repair != Repair::Done) {
             record(&self.dispatcher, None);
+            if let Some(ensemble) = &services.config.ensemble
+                && let Err(error) = self.store().restore_my_id(ensemble.my_id.0)
+            {
+                let (what, repair) = ("myid is missing".into(), Repair::Failed(error.to_string()));
+                services.health.set_file_damage(FileDamage { what, repair, ..damage });
+                return Err(io::Error::other(format!("myid cannot be restored: {error}")));
+            }
             let (since_ms, repair) = (clock::now_ms(), Repair::Done);
             services.health.set_file_damage(FileDamage { since_ms, repair, ..damage });
             info!("Data files are complete again");
@@ -91,23 +92,22 @@ impl FileGuard {
         self.leave_log(is_retry)?;
         // After a crash before the snapshot is complete, a start must know that a log is lost.
         record(dispatcher, None);
-        let damage = self.store().check()?;
         let through = self.store().last_synced();
         // A joining member's tree may hold transactions that were never committed.
         let is_serving = || dispatcher.services.status.get().is_serving();
         let begun = Instant::now();
         while !is_serving() || Some(dispatcher.tree().last_zxid()) < through {
             if !is_serving() || begun.elapsed() > TIMEOUT {
-                return Err(io::Error::other("a snapshot needs a quorum"));
+                let _paused = self.pause_writer()?;
+                return repair_without_quorum(dispatcher, &self.snapshots);
             }
             std::thread::sleep(Duration::from_millis(1));
         }
-        let applied = dispatcher.tree().last_zxid();
-        self.store().prepare_repair(&damage, applied)?;
-        // The highest urgency: a crash before the snapshot is complete loses data.
-        (0..2).for_each(|_| self.snapshots.hurry());
-        self.snapshots.take(dispatcher)?;
-        self.store().finish_repair(&damage)
+        replace_damaged(dispatcher, || {
+            // The highest urgency: a crash before the snapshot is complete loses data.
+            (0..2).for_each(|_| self.snapshots.hurry());
+            self.snapshots.take(dispatcher)
+        })
     }
 
     /// Makes the writer continue in a new log, or wait if there is no place for one.
@@ -125,11 +125,88 @@ impl FileGuard {
         drop(store);
         // After the request, or a waiting writer could append to the lost log.
         gate.set_held(false);
+        self.pause_writer().map(drop)
+    }
+
+    fn pause_writer(&self) -> io::Result<PausedWriter> {
         let paused = PausedWriter::wait_for(&self.dispatcher, TIMEOUT);
-        paused.map(drop).ok_or_else(|| io::Error::other("the log disk is full or stalled"))
+        paused.ok_or_else(|| io::Error::other("the log disk is full or stalled"))
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
         unpoisoned(self.dispatcher.services.store.lock())
+    }
+}
+
+/// Runs the quick check. An inconclusive one finds nothing.
+pub fn first_damage(dispatcher: &Dispatcher) -> Option<Damage> {
+    unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
+}
+
+/// Reports damage in the log and in health. Also returns whether a repair was pending already.
+pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
+    let health = &dispatcher.services.health;
+    let earlier = health.file_damage().filter(|it| it.repair != Repair::Done);
+    let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
+    let found = FileDamage { what: damage.to_string(), since_ms, repair: Repair::Running };
+    if earlier.is_none() {
+        warn!("Data files are damaged: {damage}. Trying to repair them");
+        health.set_file_damage(found.clone());
+    }
+    (found, earlier.is_some())
+}
+
+/// Repairs the files of a member whose log may end with uncommitted transactions. The transaction
+/// writer has rolled the log, and is the caller or paused.
+///
+/// # Errors
+/// The files are still damaged.
+pub fn repair_without_quorum(
+    dispatcher: &Dispatcher,
+    snapshots: &SnapshotRequests,
+) -> io::Result<()> {
+    let store = || unpoisoned(dispatcher.services.store.lock());
+    store().copy_back()?;
+    let through = store().last_synced();
+    replace_damaged(dispatcher, || {
+        let committed = dispatcher.core().peer().committed_tree();
+        match committed.filter(|_| committed >= through) {
+            Some(zxid) => snapshots.take_at(dispatcher, zxid),
+            None => Err(io::Error::other("a snapshot needs a quorum")),
+        }
+    })
+}
+
+/// Replaces the damaged files. Takes a snapshot only if they are part of the history.
+fn replace_damaged(
+    dispatcher: &Dispatcher,
+    take: impl FnOnce() -> io::Result<Taken>,
+) -> io::Result<()> {
+    let lock = || unpoisoned(dispatcher.services.store.lock());
+    let applied = dispatcher.tree().last_zxid();
+    let mut store = lock();
+    let damage = store.check()?;
+    if damage.iter().any(Damage::affects_history) {
+        store.prepare_repair(&damage, applied)?;
+        drop(store);
+        take()?;
+        store = lock();
+    }
+    store.finish_repair(&damage)
+}
+
+/// Saves the tree before an exit with damaged files. Returns the outcome for the operator.
+pub fn rescue(dispatcher: &Dispatcher) -> String {
+    let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
+    let store = unpoisoned(store.lock());
+    let mut tree = dispatcher.tree_for_writing();
+    let zxid = tree.last_zxid();
+    let end = config.snapshot_end(zxid, tree.digest());
+    match store.rescue_writer(zxid).and_then(|writer| write_whole(&mut tree, writer, end)) {
+        Ok(file) => format!(
+            "The tree was saved as {}, which no start loads. Restore it if no other copy exists",
+            config.directories().snapshots().join(file.name).display()
+        ),
+        Err(error) => format!("The tree could not be saved: {error}"),
     }
 }

@@ -19,6 +19,10 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
         return last;
     };
     let store = unpoisoned(services.store.lock());
+    // With our record, a restored backup would seem to have lost transactions.
+    if store.is_displaced() {
+        return last;
+    }
     let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
     drop(store);
     let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);

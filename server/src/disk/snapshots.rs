@@ -9,7 +9,7 @@ use log::{error, info};
 use oxkeeper_monitor::metrics::{Recorder, Summary};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::snapshot::SnapshotFile;
-use oxkeeper_tree::View;
+use oxkeeper_tree::{Tree, View};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,8 +42,7 @@ pub struct Job {
 
 impl Job {
     /// Fixes the present state of the tree.
-    fn begin(dispatcher: &Dispatcher, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
-        let mut tree = dispatcher.tree_for_writing();
+    fn begin(tree: &mut Tree, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
         let digest = tree.digest();
         let view = tree.begin_view();
         Self { view, zxid: tree.last_zxid(), digest, done }
@@ -83,7 +82,8 @@ impl SnapshotRequests {
             return Begun::Busy;
         }
         self.state.urgency.store(0, Ordering::Relaxed);
-        self.submit(Job::begin(dispatcher, None));
+        let job = Job::begin(&mut dispatcher.tree_for_writing(), None);
+        self.submit(job);
         Begun::Yes
     }
 
@@ -111,7 +111,16 @@ impl SnapshotRequests {
     /// The server is not serving, another snapshot takes too long, or the disk has failed.
     pub fn take(&self, dispatcher: &Dispatcher) -> io::Result<Taken> {
         self.wait_for_turn(&dispatcher.services)?;
-        self.write(dispatcher, || dispatcher.services.status.get().is_serving())
+        self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
+    }
+
+    /// Does the same without a quorum. The caller keeps the tree from being replaced meanwhile.
+    ///
+    /// # Errors
+    /// Also if the tree is not at `committed`.
+    pub fn take_at(&self, dispatcher: &Dispatcher, committed: Zxid) -> io::Result<Taken> {
+        self.wait_for_turn(&dispatcher.services)?;
+        self.write(dispatcher, |zxid| zxid == committed)
     }
 
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
@@ -133,9 +142,10 @@ impl SnapshotRequests {
     fn write(
         &self,
         dispatcher: &Dispatcher,
-        may_write: impl FnOnce() -> bool,
+        may_write: impl FnOnce(Zxid) -> bool,
     ) -> io::Result<Taken> {
-        if !may_write() {
+        let mut tree = dispatcher.tree_for_writing();
+        if !may_write(tree.last_zxid()) {
             self.state.is_running.store(false, Ordering::SeqCst);
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
@@ -143,7 +153,9 @@ impl SnapshotRequests {
             ));
         }
         let (done, outcome) = sync_channel(1);
-        self.submit(Job::begin(dispatcher, Some(done)));
+        let job = Job::begin(&mut tree, Some(done));
+        drop(tree);
+        self.submit(job);
         outcome.recv().map_err(|_| io::Error::other("the snapshot's thread has ended"))?
     }
 

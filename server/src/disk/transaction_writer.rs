@@ -6,6 +6,7 @@ mod pausing;
 
 pub use pausing::PausedWriter;
 
+use crate::disk::integrity;
 use crate::disk::snapshots::{Begun, SnapshotRequests};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
@@ -289,6 +290,10 @@ impl TransactionWriter {
                 Err(AppendError::NoSpace) => {
                     // A standalone server refuses writes from here on, and continues to serve
                     // reads.
+                    warn!(
+                        "No space left for the transaction log: writes are refused until there is \
+                         room again"
+                    );
                     self.tell_health(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
                     if self.wait_for_space(LEAST_ROOM_BYTES) == Space::Free {
@@ -359,6 +364,7 @@ impl TransactionWriter {
         if let DiskStep::Barrier(step) = step {
             return dispatcher.handle(now, [Input::Done { step }]);
         }
+        self.repair_files();
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
         let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
@@ -385,7 +391,29 @@ impl TransactionWriter {
                 dispatcher
                     .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
             }
-            Err(failure) => die(&failure.reason),
+            Err(failure) => {
+                if integrity::first_damage(&dispatcher).is_some() {
+                    self.snapshots.cancel();
+                    error!("Data files are damaged. {}", integrity::rescue(&dispatcher));
+                }
+                die(&failure.reason)
+            }
+        }
+    }
+
+    /// The ledger claims no epoch for a history that is not on disk, and an election does not wait
+    /// for the periodic check.
+    fn repair_files(&mut self) {
+        if self.ledger.is_staging() {
+            return;
+        }
+        let Some(damage) = integrity::first_damage(&self.dispatcher) else { return };
+        integrity::report(&self.dispatcher, &damage);
+        if let Err(failure) = self.ledger.log().roll() {
+            die(&failure.0);
+        }
+        if let Err(error) = integrity::repair_without_quorum(&self.dispatcher, &self.snapshots) {
+            warn!("Cannot repair the data files before joining the quorum: {error}");
         }
     }
 

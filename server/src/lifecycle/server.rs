@@ -4,7 +4,7 @@
 //! first two also take over what the previous program has left.
 
 use crate::clients::tasks::{self, Tasks};
-use crate::disk::integrity::Depth;
+use crate::disk::integrity::{Depth, rescue};
 use crate::disk::last_committed;
 use crate::disk::locks::LockingDisk;
 use crate::disk::recovery::{self, Recovered};
@@ -460,7 +460,7 @@ impl Server {
                 drop(notifier);
                 info!("Signal {signal} received: shutting down");
                 services.audit.iter().for_each(|audit| audit.stopping());
-                // Only a serving member can write a snapshot. A failure is logged below.
+                // A repair needs the other threads. A failure is handled below.
                 let _ = unpoisoned(files.lock()).ensure(Depth::Quick);
                 membership.iter().for_each(Membership::before_stop);
                 hand_over::before_stop(&dispatcher);
@@ -479,8 +479,15 @@ impl Server {
         threads.join();
         last_committed::record(&dispatcher, None);
         let last = dispatcher.tree().last_zxid();
-        match unpoisoned(services.store.lock()).check().as_deref() {
+        let damage = unpoisoned(services.store.lock()).check();
+        match damage.as_deref() {
             Ok([]) => info!("Shutdown complete: everything is on disk through {last}"),
+            Ok([damage, ..]) if notifier.is_none() => {
+                let outcome = rescue(&dispatcher);
+                return Err(Failure::unexpected(format!(
+                    "Shutdown at zxid {last} with damaged data files: {damage}. {outcome}"
+                )));
+            }
             Ok([damage, ..]) => error!("Shutdown complete at zxid {last}, but {damage}"),
             Err(error) => {
                 warn!("Shutdown complete at zxid {last}; cannot check the files: {error}")

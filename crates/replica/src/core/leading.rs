@@ -605,12 +605,6 @@ impl Core {
     /// with an error. Sessions that they would have opened are closed; sessions that they would
     /// have closed live on.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
-        if !self.out_of_space() {
-            warn!(
-                "No space left for the transaction log: writes are refused until there is room \
-                 again"
-            );
-        }
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
         let is_withdrawn =
