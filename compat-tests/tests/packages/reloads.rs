@@ -120,6 +120,14 @@ fn upgrades(service: &Service) {
     service.must(&policy("*"), Effect::None, "forbids a restart");
     service.must(&policy("reload"), Effect::Restart, "forbids a reload");
 
+    // Only the running server still has what this log has lost.
+    root.must(
+        "oxkeeper cli ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n 1) && \
+         printf broken | dd of=$log bs=1 seek=30 conv=notrunc",
+    );
+    service.must(&policy("reload"), Effect::None, "a restart would lose data");
+    service.must(UPGRADE, Effect::Reload, "were repaired");
+
     // The units of earlier versions leave no note. They are not restarted into a wrong zoo.cfg.
     root.must(&format!("rm -r /run/oxkeeper; {BREAK}"));
     service.must(UPGRADE, Effect::None, "tickTime");
