@@ -217,6 +217,11 @@ impl FlowControl {
     /// Returns a connection whose timer has fired, so that it may have a backlog again.
     #[inline]
     pub(crate) fn poll_timer(&mut self, now_ms: u64) -> Option<u32> {
+        if self.timers.is_empty() { None } else { self.pop_timer(now_ms) }
+    }
+
+    #[inline(never)]
+    fn pop_timer(&mut self, now_ms: u64) -> Option<u32> {
         while self.next_timer_ms() <= now_ms {
             let Reverse((_, slot, generation)) = self.timers.pop()?;
             let lane = &mut self.lanes[slot as usize];
@@ -299,10 +304,14 @@ impl FlowControl {
 
     /// Calls `resume` for each paused connection that may be read again.
     #[inline]
-    pub(crate) fn resume_paused(&mut self, mut resume: impl FnMut(u32)) {
-        if self.paused.is_empty() {
-            return;
+    pub(crate) fn resume_paused(&mut self, resume: impl FnMut(u32)) {
+        if !self.paused.is_empty() {
+            self.resume_ready(resume);
         }
+    }
+
+    #[inline(never)]
+    fn resume_ready(&mut self, mut resume: impl FnMut(u32)) {
         let limit = if self.is_overloaded() { 0 } else { self.max_in_flight };
         self.paused.retain(|&slot| {
             let lane = &mut self.lanes[slot as usize];
@@ -433,10 +442,15 @@ impl FlowControl {
 impl FlowControl {
     /// Adopts changed rules, and calls `wake` for each connection with delayed requests.
     #[inline]
-    pub(crate) fn follow_rates(&mut self, mut wake: impl FnMut(u32)) {
-        if !self.throttle.follow() {
-            return;
+    pub(crate) fn follow_rates(&mut self, wake: impl FnMut(u32)) {
+        if self.throttle.is_outdated() {
+            self.adopt_rates(wake);
         }
+    }
+
+    #[cold]
+    fn adopt_rates(&mut self, mut wake: impl FnMut(u32)) {
+        self.throttle.adopt_rules();
         for (lane, slot) in self.lanes.iter_mut().zip(0..) {
             if lane.delayed.as_mut().is_some_and(|queue| queue.restart()) {
                 wake(slot);

@@ -82,6 +82,7 @@ impl FlowControl {
         !is_ordinary && self.note_progress(now_ms, slot, attempt)
     }
 
+    #[inline(never)]
     fn note_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let SendAttempt { offered_bytes, sent_bytes, has_progressed } = attempt;
         let is_unread = self.read_wait(slot, offered_bytes).is_some();

@@ -120,20 +120,18 @@ impl Throttle {
         self.is_active
     }
 
-    /// Adopts the current rules. Returns whether they have changed.
     #[inline]
-    pub fn follow(&mut self) -> bool {
-        let rates = &self.limits.rates;
+    pub fn is_outdated(&self) -> bool {
+        self.limits.rates.version() != self.version
+    }
+
+    pub fn adopt_rules(&mut self) {
         // The version first: a change in between is then adopted again in the next turn.
-        let version = rates.version();
-        if version == self.version {
-            return false;
-        }
-        (self.version, self.all) = (version, rates.rules());
+        self.version = self.limits.rates.version();
+        self.all = self.limits.rates.rules();
         let is_of_path = |at: &usize| matches!(self.all[*at].rule.subject, Subject::Path(_));
         self.of_paths = (0..self.all.len()).filter(is_of_path).collect();
         self.is_active = !self.all.is_empty() || self.delayed_bytes > 0;
-        true
     }
 
     /// Returns whether the connection must not be read further ahead.

@@ -67,10 +67,17 @@ impl Front {
 
     /// Handles the connect requests that have waited for a leader, a few in each turn. Those for
     /// which the throttle has no tokens wait longer: the server has made them come together.
+    #[inline]
     pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         self.lobby.throttled_until_ms = None;
-        if self.lobby.waiting.is_empty()
-            || !self.lobby.is_open
+        if !self.lobby.waiting.is_empty() {
+            self.let_waiting_in(now, tree, outlets);
+        }
+    }
+
+    #[inline(never)]
+    fn let_waiting_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        if !self.lobby.is_open
             || self.flow.is_quiescing()
             || !matches!(self.service, Service::Full | Service::ReadOnly)
         {

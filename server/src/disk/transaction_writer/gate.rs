@@ -14,6 +14,7 @@ const GRACE: Duration = Duration::from_secs(1);
 impl TransactionWriter {
     /// Returns whether the batch that begins with `first` may be appended. If not, it is refused,
     /// or the server is stopping.
+    #[inline]
     pub(super) fn pass_gate(&mut self, first: Zxid) -> bool {
         let may_append = !self.is_blocked() || self.wait_at_gate(first);
         self.roll_if_requested();
@@ -28,6 +29,7 @@ impl TransactionWriter {
         }
     }
 
+    #[inline]
     fn is_blocked(&mut self) -> bool {
         let services = &self.dispatcher.services;
         // A failure to create the next log would end the process, and with it the only copy.
