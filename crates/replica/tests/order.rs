@@ -1024,3 +1024,27 @@ fn a_session_whose_id_cannot_be_an_owner_gets_no_ephemeral_nodes() {
     world.sync();
     assert_eq!(world.replies(slot), [(1, 2, ErrorCode::BAD_ARGUMENTS.0), (2, 3, 0)]);
 }
+
+/// The client may have resumed its session elsewhere, and must not lose it to its old attempt.
+#[test]
+fn an_abandoned_resumption_is_closed_when_the_leader_is_lost() {
+    let mut world = World::new();
+    let (_, session) = world.client();
+    let password = world.schemes.session_password(session);
+    let request = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen: 0,
+        time_out: 4000,
+        session_id: session.0,
+        passwd: Some(&password),
+    };
+    let [abandoned, patient] = [0; 2].map(|_| world.accept());
+    for slot in [abandoned, patient] {
+        world.front.frame(world.now, &world.tree, slot, &request.to_bytes(), &mut Vec::new());
+    }
+    world.front.left(abandoned);
+    world.shared.inbox.lock().unwrap().items.push(Item::Serve(Service::Kept));
+    world.front.drain(world.now, &world.tree, &mut world.wires);
+    assert_eq!(world.wires.closed, [abandoned]);
+    assert!(world.front.is_waiting(patient));
+}

@@ -81,12 +81,6 @@ fn a_leader_whose_files_were_removed_snapshots_before_it_is_established() {
     assert_eq!(seeds(83_287, 1, None).reloads.done, 0, "a reload would make it another run");
 }
 
-/// A client gives up resuming its session on a follower without a link, and resumes it elsewhere.
-#[test]
-fn an_abandoned_resumption_is_not_repeated_under_the_next_leader() {
-    assert!(seeds(2026, 1, None).disconnects > 0);
-}
-
 /// Three paths between five servers are broken, and only some servers avoid the best candidate.
 #[test]
 fn voters_that_avoid_different_candidates_agree() {
