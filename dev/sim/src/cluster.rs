@@ -487,7 +487,14 @@ impl Cluster {
             }
             50..68 if *slow_until_ms > self.now.mono_ms => Ok(()),
             50..68 => {
-                if member.has_work() && awaited.remove(member.moment) {
+                // Truncations are rare, and NEWLEADER usually arrives before the log thread runs.
+                let interrupts_truncation = member.is_before_cut()
+                    && self.faults.of(FaultKind::PowerCutAt) > 0
+                    && random < 55;
+                if interrupts_truncation {
+                    member.moment = "TRUNC";
+                }
+                if interrupts_truncation || (member.has_work() && awaited.remove(member.moment)) {
                     disk.stop_before(self.random.below(3));
                 }
                 match armed.take_if(|_| member.is_before_step()) {
