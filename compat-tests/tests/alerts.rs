@@ -57,14 +57,16 @@ impl Prometheus {
         Prometheus { _child: ChildGuard::spawn(&mut command), port }
     }
 
-    /// Returns the names of the firing alerts.
+    /// Returns the names of the firing alerts, except the one that other programs raise by writing
+    /// to the same file system. `alerts.test.yml` covers that one.
     fn firing(&self) -> Option<BTreeSet<String>> {
         let answer = http::get(self.port, "/api/v1/alerts").ok()?;
         let reported: serde_json::Value = serde_json::from_slice(&answer.body).ok()?;
         let alerts = reported["data"]["alerts"]
             .as_array()?
             .iter()
-            .filter(|alert| alert["state"] == "firing");
+            .filter(|alert| alert["state"] == "firing")
+            .filter(|alert| alert["labels"]["alertname"] != "ZooKeeperDiskFillsUp");
         Some(
             alerts
                 .filter_map(|alert| Some(alert["labels"]["alertname"].as_str()?.to_owned()))
