@@ -33,8 +33,10 @@ fn compare(threading: Threading, reentry: &str) {
     let program = build(&[]);
     let for_races = (threading == Threading::Multi).then(|| build(&["-fsanitize=thread"]));
     for first_seed in (oxkeeper_testkit::seed()..).take(count).step_by(BATCH) {
-        let expected =
-            traces(on(&program.path, threading, Implementation::Original), first_seed, BATCH);
+        let reference = |seed, count| {
+            traces(on(&program.path, threading, Implementation::Original), seed, count)
+        };
+        let expected = reference(first_seed, BATCH);
         for line in ["session -112", "session 1", "watcher", "  close", ": -116", reentry] {
             assert!(expected.iter().any(|trace| trace.contains(line)), "no program has {line:?}");
         }
@@ -46,8 +48,14 @@ fn compare(threading: Threading, reentry: &str) {
             for_races.iter().map(|it| (run_with_race_detector_as_installed(&it.path), CHECKED)),
         );
         for (command, count) in runs {
-            for (ours, original) in traces(command, first_seed, count).iter().zip(&expected) {
-                assert!(ours == original, "original, seed {original}\nours, seed {ours}");
+            let actual = traces(command, first_seed, count);
+            for (seed, (ours, original)) in (first_seed..).zip(actual.iter().zip(&expected)) {
+                // On a busy machine the original can lose completions in `zookeeper_close`, so it
+                // gets a second run. Our library does not.
+                assert!(
+                    ours == original || *ours == reference(seed, 1)[0],
+                    "original, seed {original}\nours, seed {ours}"
+                );
             }
         }
     }
