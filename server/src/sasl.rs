@@ -387,8 +387,7 @@ impl Logins for Passwords {
     }
 }
 
-/// GSSAPI. The library reads the keytab and notes each ticket in a file, so that none is used
-/// twice.
+/// GSSAPI. The library reads the keytab for each login, which may block.
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,

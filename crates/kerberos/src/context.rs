@@ -1,10 +1,11 @@
 //! Credentials, and the contexts that are made with them.
 
-use crate::KerberosError;
 use crate::library::{
-    ACCEPT, Buffer, CallError, Calls, Handle, INITIATE, KeyValue, Library, MECHANISM, PRINCIPAL,
-    SERVICE, UNKNOWN_PRINCIPAL,
+    Buffer, CallError, Calls, Handle, KeyValue, Library, MECHANISM, PRINCIPAL, SERVICE,
+    UNKNOWN_KEY_VERSION, UNKNOWN_PRINCIPAL,
 };
+use crate::token::InitialToken;
+use crate::{KerberosError, replay, settings};
 use oxkeeper_sasl::{GssContext, GssStep, KerberosLogin, Refusal};
 use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
@@ -77,6 +78,7 @@ fn text(text: &str) -> Result<CString, KerberosError> {
 /// Lets others log in with the keys of a keytab. Threads share it.
 pub struct Acceptor {
     credential: Arc<Owned>,
+    clock_skew_s: u32,
 }
 
 impl Acceptor {
@@ -91,17 +93,19 @@ impl Acceptor {
             .ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
         let keytab = text(file)?;
         let name = Owned::name(library, principal, &PRINCIPAL)?;
-        let store = [KeyValue { key: c"keytab".as_ptr(), value: keytab.as_ptr() }];
-        let credential =
-            library.open().and_then(|calls| calls.acquire(name.handle, ACCEPT, &store));
+        let credential = library.open().and_then(|calls| calls.acquire_keys(name.handle, &keytab));
         let credential = credential
             .map_err(|cause| CallError::Keytab { file: file.to_owned(), cause: Box::new(cause) })?;
-        Ok(Self { credential: Arc::new(Owned::new(library, credential, Kind::Credential)) })
+        let credential = Arc::new(Owned::new(library, credential, Kind::Credential));
+        Ok(Self { credential, clock_skew_s: settings::clock_skew_s() })
     }
 
     /// A context for one login, to be given to `GssAcceptor`. It never waits for the network.
     pub fn context(&self) -> Box<dyn GssContext> {
-        Context::boxed(Arc::clone(&self.credential), None, None)
+        Context::boxed(
+            Arc::clone(&self.credential),
+            Side::Acceptor { clock_skew_s: self.clock_skew_s },
+        )
     }
 }
 
@@ -180,6 +184,17 @@ impl Initiator {
         target: Owned,
         spare: Option<Owned>,
     ) -> Result<Box<dyn GssContext>, KerberosError> {
+        Ok(Context::boxed(Arc::new(self.credential(false)?), Side::Initiator { target, spare }))
+    }
+
+    /// Checks that there is a valid ticket, or that the keytab yields one. May wait for the KDC.
+    pub fn check_ticket(&self) -> Result<(), KerberosError> {
+        self.credential(true).map(drop)
+    }
+
+    /// Returns the credential of the first source that has a valid ticket. Unless `needs_ticket`,
+    /// the last source need not have one.
+    fn credential(&self, needs_ticket: bool) -> Result<Owned, KerberosError> {
         let name = self
             .principal
             .as_deref()
@@ -190,12 +205,8 @@ impl Initiator {
         let mut complaints = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
             // Each time anew, so that tickets are renewed before they expire.
-            match source.acquire(&calls, name, index + 1 == self.sources.len()) {
-                Ok(credential) => {
-                    let credential =
-                        Arc::new(Owned::new(self.library, credential, Kind::Credential));
-                    return Ok(Context::boxed(credential, Some(target), spare));
-                }
+            match source.acquire(&calls, name, needs_ticket || index + 1 < self.sources.len()) {
+                Ok(handle) => return Ok(Owned::new(self.library, handle, Kind::Credential)),
                 Err(complaint) => complaints.push(complaint.to_string()),
             }
         }
@@ -204,24 +215,27 @@ impl Initiator {
 }
 
 impl Source {
-    /// Gets a credential. One without a valid ticket will do only from the last source.
-    fn acquire(&self, calls: &Calls, name: Handle, is_last: bool) -> Result<Handle, CallError> {
+    fn acquire(
+        &self,
+        calls: &Calls,
+        name: Handle,
+        needs_ticket: bool,
+    ) -> Result<Handle, CallError> {
         let store: Vec<_> = self
             .store
             .iter()
             .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
             .collect();
-        let acquired = if is_last {
-            calls.acquire(name, INITIATE, &store)
-        } else {
+        let acquired = if needs_ticket {
             calls.acquire_ticket(name, &store)
+        } else {
+            calls.acquire(name, &store)
         };
         let Some(file) = &self.keytab else { return acquired };
         acquired.map_err(|cause| {
             // When initiating, the library silently skips a keytab that it cannot use. Acquiring
             // from it for accepting reveals the reason.
-            let keytab = [KeyValue { key: c"keytab".as_ptr(), value: store[0].value }];
-            match calls.acquire(name, ACCEPT, &keytab) {
+            match calls.acquire_keys(name, &self.store[0].1) {
                 Ok(mut credential) => {
                     // SAFETY: the library has made the credential, and nobody uses it.
                     unsafe { (calls.gss_release_cred)(&mut 0, &mut credential) };
@@ -233,25 +247,76 @@ impl Source {
     }
 }
 
+enum Side {
+    Acceptor {
+        clock_skew_s: u32,
+    },
+    Initiator {
+        /// The service that we log in to.
+        target: Owned,
+        /// Another name of that service, in case the KDC does not know the first.
+        spare: Option<Owned>,
+    },
+}
+
 struct Context {
     credential: Arc<Owned>,
-    /// The service that we log in to. `None` on the side that accepts.
-    target: Option<Owned>,
-    /// Another name of that service, in case the KDC does not know the first.
-    spare: Option<Owned>,
+    side: Side,
     context: Owned,
     /// The principal of the side that has dialled, where we have accepted.
     peer: Option<Owned>,
 }
 
 impl Context {
-    fn boxed(
-        credential: Arc<Owned>,
-        target: Option<Owned>,
-        spare: Option<Owned>,
-    ) -> Box<dyn GssContext> {
+    fn boxed(credential: Arc<Owned>, side: Side) -> Box<dyn GssContext> {
         let context = Owned::new(credential.library, null_mut(), Kind::Context);
-        Box::new(Self { credential, target, spare, context, peer: None })
+        Box::new(Self { credential, side, context, peer: None })
+    }
+
+    fn reset(&mut self) {
+        self.context = Owned::new(self.credential.library, null_mut(), Kind::Context);
+    }
+
+    fn accept(&mut self, token: &[u8], clock_skew_s: u32) -> Result<GssStep, Refusal> {
+        let parsed = InitialToken::parse(token);
+        let step = match self.advance(token) {
+            // Keytabs that are made from a password, as for Active Directory, often have the right
+            // key under another version number. Java then takes the newest key. Older libraries,
+            // such as that of Red Hat 7, have no wildcard version in keytabs, so the token is
+            // changed instead.
+            Err(Refusal::Kerberos(text)) if text.contains(UNKNOWN_KEY_VERSION) => {
+                let Some(copy) = parsed.as_ref().and_then(InitialToken::without_key_version) else {
+                    return Err(Refusal::Kerberos(text));
+                };
+                self.reset();
+                self.advance(&copy).map_err(|refusal| match refusal {
+                    Refusal::Kerberos(second) => {
+                        Refusal::Kerberos(format!("{text}; with the newest key: {second}"))
+                    }
+                    other => other,
+                })?
+            }
+            step => step?,
+        };
+        if step.is_open {
+            // Only validated tokens are recorded, so strangers cannot fill the cache.
+            let parsed = parsed.ok_or(Refusal::Malformed("it is not an AP-REQ in DER form"));
+            parsed
+                .and_then(|it| replay::record(it.fingerprint, &self.initiator()?, clock_skew_s))
+                .inspect_err(|_| self.reset())?;
+        }
+        Ok(step)
+    }
+
+    fn initiate(&mut self, token: &[u8], spare: Option<Owned>) -> Result<GssStep, Refusal> {
+        match (self.advance(token), spare) {
+            (Err(Refusal::Kerberos(text)), Some(target)) if text.contains(UNKNOWN_PRINCIPAL) => {
+                self.side = Side::Initiator { target, spare: None };
+                self.reset();
+                self.advance(token).or(Err(Refusal::Kerberos(text)))
+            }
+            (step, _) => step,
+        }
     }
 
     fn calls(&self) -> Result<Calls, Refusal> {
@@ -273,7 +338,7 @@ impl Context {
         let (mut minor, mut answer) = (0, Buffer::empty());
         let token = Buffer::over(token);
         let context = &raw mut self.context.handle;
-        let major = if let Some(target) = &self.target {
+        let major = if let Side::Initiator { target, .. } = &self.side {
             // SAFETY: the pointers are to values that outlive the call, or null where that is
             // allowed.
             unsafe {
@@ -325,13 +390,12 @@ impl Context {
 
 impl GssContext for Context {
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
-        match (self.advance(token), self.spare.take()) {
-            (Err(Refusal::Kerberos(text)), Some(spare)) if text.contains(UNKNOWN_PRINCIPAL) => {
-                self.target = Some(spare);
-                self.context = Owned::new(self.credential.library, null_mut(), Kind::Context);
-                self.advance(token).or(Err(Refusal::Kerberos(text)))
+        match &mut self.side {
+            &mut Side::Acceptor { clock_skew_s } => self.accept(token, clock_skew_s),
+            Side::Initiator { spare, .. } => {
+                let spare = spare.take();
+                self.initiate(token, spare)
             }
-            (step, _) => step,
         }
     }
 

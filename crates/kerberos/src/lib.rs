@@ -11,10 +11,13 @@ mod context;
 mod end;
 mod library;
 mod profile;
+mod replay;
 mod settings;
+mod token;
 
 pub use context::{Acceptor, Initiator};
 pub use profile::Profile;
+pub use replay::{export_replay_cache, import_replay_cache};
 pub use settings::Settings;
 
 use library::Library;

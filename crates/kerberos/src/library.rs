@@ -16,9 +16,9 @@ pub(crate) type Handle = *mut c_void;
 type Status = u32;
 
 /// `GSS_C_INITIATE`: credentials to log in to others.
-pub(crate) const INITIATE: c_int = 1;
+const INITIATE: c_int = 1;
 /// `GSS_C_ACCEPT`: credentials to accept logins.
-pub(crate) const ACCEPT: c_int = 2;
+const ACCEPT: c_int = 2;
 
 #[repr(C)]
 pub(crate) struct Buffer {
@@ -258,14 +258,17 @@ impl Functions {
         self.check(major, minor).map(|()| handle)
     }
 
-    /// Gets credentials for [`ACCEPT`] or [`INITIATE`], from the places that `store` names.
-    pub fn acquire(
-        &self,
-        name: Handle,
-        usage: c_int,
-        store: &[KeyValue],
-    ) -> Result<Handle, CallError> {
-        self.acquire_for(name, usage, store, null_mut())
+    /// Gets credentials for initiating, from the places that `store` names.
+    pub fn acquire(&self, name: Handle, store: &[KeyValue]) -> Result<Handle, CallError> {
+        self.acquire_for(name, INITIATE, store, null_mut())
+    }
+
+    /// Gets credentials for accepting, without the library's replay cache: the caller must use
+    /// [`crate::replay`].
+    pub fn acquire_keys(&self, name: Handle, keytab: &CStr) -> Result<Handle, CallError> {
+        let store = [(c"keytab", keytab), (c"rcache", c"none:")]
+            .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() });
+        self.acquire_for(name, ACCEPT, &store, null_mut())
     }
 
     /// Gets credentials for initiating that have a valid ticket already.
@@ -314,6 +317,9 @@ impl Functions {
 /// A part of the library's message if the KDC does not know a name.
 pub(crate) const UNKNOWN_PRINCIPAL: &str = "not found in Kerberos database";
 
+/// A part of the library's message if the keytab lacks the key version of a ticket.
+pub(crate) const UNKNOWN_KEY_VERSION: &str = "Cannot find key for";
+
 /// What to do about the library's messages.
 const REMEDIES: [(&str, &str); 6] = [
     ("Clock skew", "; set the clocks of both machines"),
@@ -324,5 +330,5 @@ const REMEDIES: [(&str, &str); 6] = [
     ),
     ("Key table file", "; correct keyTab in the JAAS file, or the file's owner and mode"),
     (UNKNOWN_PRINCIPAL, "; add the principal to the KDC, or connect by the host's own name"),
-    ("replay", "; a ticket was used a second time"),
+    ("Cannot decrypt ticket", "; the keytab lacks the key that the KDC has used: export it again"),
 ];

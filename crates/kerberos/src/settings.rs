@@ -17,6 +17,16 @@ const KDC: &str = "java.security.krb5.kdc";
 const VARIABLE: &str = "KRB5_CONFIG";
 const SYSTEMS_FILE: &str = "/etc/krb5.conf";
 
+/// The default of `clockskew` in `krb5.conf`.
+const DEFAULT_CLOCK_SKEW_S: u32 = 300;
+
+/// Returns how far a token's timestamp may be from this machine's clock, at most.
+pub(crate) fn clock_skew_s() -> u32 {
+    // `Settings::apply` has put the library's files into the environment.
+    let value = Settings::of(&|_| None).library_default("clockskew");
+    value.and_then(|value| value.parse().ok()).unwrap_or(0).max(DEFAULT_CLOCK_SKEW_S)
+}
+
 /// What Java's system properties say about Kerberos.
 #[derive(Clone, Debug)]
 pub struct Settings {

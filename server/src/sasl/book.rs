@@ -57,7 +57,8 @@ impl LoginBook {
         Box::new(Watched { acceptor, book: self.clone() })
     }
 
-    /// Describes the logins behind these ids for [`Self::judge`] of the next program.
+    /// Describes the logins behind these ids for [`Self::judge`] of the next program. Adds the
+    /// Kerberos replay cache, so that a reload makes no used token valid again.
     pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
@@ -71,12 +72,16 @@ impl LoginBook {
             }
             Authority::Nobody | Authority::Passwords(_) => Value::Null,
         };
-        json!({"logins": logins, "keytab": keytab})
+        let replay_cache = STANDARD.encode(oxkeeper_kerberos::export_replay_cache());
+        json!({"logins": logins, "keytab": keytab, "replay_cache": replay_cache})
     }
 
     /// Judges the logins that the previous program has described, and enters those that still
     /// hold. Returns each id, with the reason if its connections have to be closed.
     pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
+        // Versions before 0.3.0 send none.
+        let replay_cache = described["replay_cache"].as_str().unwrap_or_default();
+        oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
         let of_all = self.objection_to_keytab(&described["keytab"]);
         let mut verdicts = BTreeMap::new();
         for login in described["logins"].as_array().into_iter().flatten() {
