@@ -1,11 +1,15 @@
 //! Logins against a KDC on loopback that the test starts, between ours and with Java.
 
 use oxkeeper_compat_tests::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+use oxkeeper_driver::client::State;
+use oxkeeper_driver::{Builder, Properties, Security};
 use oxkeeper_kerberos::{Initiator, Kerberos};
 use oxkeeper_sasl::{
     Acceptor, Authenticated, GssAcceptor, GssInitiator, Initiative, Initiator as _, KerberosLogin,
     Verdict,
 };
+use oxkeeper_testkit::wait_until;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -77,13 +81,8 @@ fn receive(stream: &mut TcpStream) -> Vec<u8> {
 #[test]
 fn kerberos_logins() {
     let mut kdc = Kdc::start();
-    // The machine's own list of used tickets would still name the stored ones when the test is
-    // repeated.
     // SAFETY: no other thread of this process reads or writes the environment now.
-    unsafe {
-        std::env::set_var("KRB5_CONFIG", kdc.file("krb5.conf"));
-        std::env::set_var("KRB5RCACHEDIR", kdc.file(""));
-    }
+    unsafe { std::env::set_var("KRB5_CONFIG", kdc.file("krb5.conf")) };
     let kerberos = Kerberos::load().unwrap();
     assert_eq!(kerberos.default_realm().unwrap(), REALM);
     let acceptor =
@@ -106,7 +105,21 @@ fn kerberos_logins() {
     a_wrong_clock_is_named(kerberos);
     a_ticket_does_without_a_keytab(&kdc, kerberos, accept);
     logins_leave_nothing_behind(&kdc, kerberos);
+    the_rust_client_fails_without_a_ticket(&kdc);
     a_silent_kdc_is_named(&mut kdc, kerberos);
+}
+
+/// Only the CLI continues without SASL.
+fn the_rust_client_fails_without_a_ticket(kdc: &Kdc) {
+    let (jaas, cache) = (kdc.file("client.conf"), kdc.file("nowhere.cache"));
+    let module = "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true";
+    fs::write(&jaas, format!("Client {{ {module} ticketCache={cache:?}; }};")).unwrap();
+    let mut properties = Properties::default();
+    properties.define(&format!("java.security.auth.login.config={}", jaas.display()));
+    let server = Server::start(Subject::Java39, &Options::default());
+    let builder = Builder::new(&server.address().to_string(), 30_000).unwrap();
+    let client = builder.security(Security::from_properties(&properties).unwrap()).start().unwrap();
+    wait_until("the state AuthFailed", || client.state() == State::AuthFailed);
 }
 
 fn java_logs_in(stream: &mut TcpStream, server: &mut GssAcceptor) {

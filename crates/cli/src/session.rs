@@ -53,12 +53,21 @@ impl Session {
     /// The connect string is invalid, or there is no connection in time.
     pub fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
         check_servers(&target.servers)?;
+        // Hadoop distributions give every user a JAAS file for the ticket cache, and Java's client
+        // continues without a ticket. Each `connect` looks again, since `kinit` may have run.
+        let mut security = target.security.clone();
+        if let Some(reason) = security.disable_sasl_without_ticket() {
+            console.error(&format!(
+                "oxkeeper cli: no valid Kerberos ticket, continuing without SASL; run kinit to \
+                 authenticate ({reason})"
+            ));
+        }
         let first_round = Arc::new(FirstRound::new(console.clone()));
         let (listener, states, log) = (console.clone(), first_round.clone(), first_round.clone());
         let zk = Builder::new(&target.servers, target.timeout_ms)
             .map_err(|error| Failure::uncaught("IllegalArgumentException", &error.to_string()))?
             .can_be_read_only(target.can_be_read_only)
-            .security(target.security.clone())
+            .security(security)
             .on_event(move |event| {
                 let state = event.state;
                 listener.event(event);

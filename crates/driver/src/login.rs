@@ -13,7 +13,7 @@ pub(crate) struct Login {
 
 enum Mechanism {
     Digest { user: String, password: String },
-    Kerberos { tickets: Tickets, principal: String },
+    Kerberos { tickets: Tickets, principal: String, uses_ticket_cache: bool },
 }
 
 /// How Kerberos names the servers.
@@ -96,6 +96,7 @@ impl Login {
                 Mechanism::Kerberos {
                     tickets,
                     principal: login.principal.clone().unwrap_or_default(),
+                    uses_ticket_cache: login.uses_ticket_cache,
                 }
             }
         };
@@ -105,6 +106,17 @@ impl Login {
     /// Returns whether steps may wait for a KDC.
     pub fn is_kerberos(&self) -> bool {
         matches!(self.mechanism, Mechanism::Kerberos { .. })
+    }
+
+    /// Fails if the login relies on a ticket cache, and there is no valid ticket. May wait for a
+    /// KDC.
+    pub fn check_ticket(&self) -> Result<(), LoginError> {
+        match &self.mechanism {
+            Mechanism::Kerberos { tickets, uses_ticket_cache: true, .. } => {
+                tickets.check_ticket().map_err(LoginError::Kerberos)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Begins a login to the server at a host. May wait for a KDC.

@@ -269,6 +269,16 @@ impl Security {
         self.login.is_some()
     }
 
+    /// Switches SASL off if the JAAS section has `useTicketCache=true` and there is no valid
+    /// ticket, and returns the reason. Without this call, such a session ends with `AuthFailed`.
+    ///
+    /// If the section also names a keytab, this may wait for a KDC.
+    pub fn disable_sasl_without_ticket(&mut self) -> Option<LoginError> {
+        let reason = self.login.as_ref()?.check_ticket().err()?;
+        self.login = None;
+        Some(reason)
+    }
+
     pub(crate) fn login(&self) -> Option<&Arc<Login>> {
         self.login.as_ref()
     }
