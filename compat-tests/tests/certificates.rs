@@ -4,6 +4,8 @@
 //! The version of TLS matters only for the key that signs the handshake, and the role only for the
 //! peer's own certificate. The other set-ups try both only with `OXKEEPER_CASES=all`.
 
+#[path = "certificates/crl_scopes.rs"]
+mod crl_scopes;
 #[path = "certificates/issuing.rs"]
 mod issuing;
 #[path = "certificates/set_ups.rs"]

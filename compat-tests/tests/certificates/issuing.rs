@@ -82,7 +82,7 @@ impl Files {
         Request { files: self, subject, issuer, extensions, key: "P-256", signing: "", days }
     }
 
-    fn join<'a>(&self, parts: impl Iterator<Item = &'a String>) -> String {
+    pub fn join<'a>(&self, parts: impl Iterator<Item = &'a String>) -> String {
         let path = self.new_path();
         let text: String = parts.map(|part| fs::read_to_string(part).unwrap()).collect();
         fs::write(&path, text).unwrap();
@@ -103,6 +103,22 @@ impl Files {
             (self.new_path(), ["-cert", &issuer.certificate, "-keyfile", &issuer.key]);
         self.authority("", &[&signer[..], &["-revoke", &revoked.certificate]].concat());
         self.openssl("ca -config settings -gencrl", &[&signer[..], &["-out", &path]].concat());
+        path
+    }
+
+    /// Returns the file of a CRL. `scope` has the fields of its issuing distribution point.
+    pub fn scoped_crl(&self, issuer: &Issued, scope: &str, revoked: Option<&Issued>) -> String {
+        let extension =
+            format!("[crl]\nissuingDistributionPoint=critical,@scope\n[scope]\n{scope}");
+        fs::write(self.directory.path.join("scoped"), format!("{SETTINGS}{extension}\n")).unwrap();
+        let (path, signer) =
+            (self.new_path(), ["-cert", &issuer.certificate, "-keyfile", &issuer.key]);
+        match revoked {
+            Some(it) => self.authority("", &[&signer[..], &["-revoke", &it.certificate]].concat()),
+            None => fs::write(self.directory.path.join("index"), "").unwrap(),
+        }
+        let files = [&signer[..], &["-out", &path]].concat();
+        self.openssl("ca -config scoped -gencrl -crlexts crl", &files);
         path
     }
 

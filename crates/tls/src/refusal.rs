@@ -29,6 +29,8 @@ pub(crate) enum Refusal {
     Rule(String, &'static str),
     /// Revocation lists are in use, and none is by this issuer.
     NoRevocationList(String),
+    /// This issuer has CRLs, but they do not cover the peer's certificate.
+    OutsideCrlScope(String),
     TooManyCertificates(usize),
 }
 
@@ -72,6 +74,12 @@ impl fmt::Display for Refusal {
                 f,
                 "no revocation list is signed by {issuer:?}, the issuer of the peer's \
                  certificate; add one, even if it is empty, to the file of revocationList.location"
+            ),
+            Self::OutsideCrlScope(issuer) => write!(
+                f,
+                "the peer's certificate is outside the scope (issuingDistributionPoint) of the \
+                 CRLs of {issuer:?}; add the CRL that the certificate names to the file of \
+                 revocationList.location"
             ),
             Self::TooManyCertificates(most) => {
                 write!(f, "the peer has sent more than {most} certificates; shorten its chain")

@@ -8,7 +8,7 @@ use crate::lifetime::{Lifetime, Part};
 use crate::options::Options;
 use crate::refusal::Refusal;
 use crate::trust::{Anchors, Decoded};
-use oxkeeper_x509::{PublicKey, RevocationList};
+use oxkeeper_x509::{Certificate, PublicKey, Reasons, RevocationList};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{CertificateError, Error};
@@ -53,6 +53,36 @@ impl List {
     }
 }
 
+/// The revocation status of a certificate (RFC 5280, 6.3.3).
+#[derive(PartialEq, Eq)]
+enum Status {
+    Good,
+    Revoked,
+    /// The CRLs do not cover it for all revocation reasons.
+    Undetermined,
+}
+
+impl Status {
+    fn of<'a>(certificate: &Certificate, lists: impl Iterator<Item = &'a List>) -> Self {
+        let (mut covered, mut is_listed_elsewhere) = (Reasons::NONE, false);
+        for List { content, .. } in lists {
+            let (reasons, is_listed) = (content.coverage(certificate), content.lists(certificate));
+            if is_listed && reasons != Reasons::NONE {
+                return Self::Revoked;
+            }
+            covered = covered | reasons;
+            is_listed_elsewhere |= is_listed;
+        }
+        match covered {
+            Reasons::ALL => Self::Good,
+            // A CA is accepted with an undetermined status. That must not apply to one that its
+            // issuer has revoked in a CRL with the wrong scope.
+            _ if is_listed_elsewhere => Self::Revoked,
+            _ => Self::Undetermined,
+        }
+    }
+}
+
 impl Revocations {
     /// Returns `None` if the options name no file.
     pub fn read(
@@ -83,7 +113,7 @@ impl Revocations {
         Ok(Some(Arc::new(Self { file, lists })))
     }
 
-    /// Checks a validated path. The issuer of the leaf must have a list. Those above it need none,
+    /// Checks a validated path. CRLs must cover the leaf. The certificates above it need none,
     /// since the key of a root is often kept offline.
     pub fn check(&self, path: &[&Decoded]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
@@ -91,8 +121,12 @@ impl Revocations {
             if index == 0 && lists.peek().is_none() {
                 return Err(Refusal::NoRevocationList(pair[1].fields.subject()).into());
             }
-            if lists.any(|list| list.content.lists(&pair[0].x509)) {
-                return Err(CertificateError::Revoked.into());
+            match Status::of(&pair[0].x509, lists) {
+                Status::Revoked => return Err(CertificateError::Revoked.into()),
+                Status::Undetermined if index == 0 => {
+                    return Err(Refusal::OutsideCrlScope(pair[1].fields.subject()).into());
+                }
+                Status::Good | Status::Undetermined => {}
             }
         }
         // An intermediate authority may be in the trust store beside the root that has revoked it.
@@ -107,15 +141,15 @@ impl Revocations {
     /// serial number may be that of a certificate which it has issued.
     pub fn name(&self, trusted: &Decoded) -> bool {
         !trusted.fields.is_issued_by(&trusted.fields)
-            && self.lists.iter().any(|list| list.content.lists(&trusted.x509))
+            && Status::of(&trusted.x509, self.lists.iter()) == Status::Revoked
     }
 
-    /// The dates of each issuer's newest list.
+    /// The dates of the newest list of each issuer and scope.
     pub fn lifetimes(&self) -> Vec<Lifetime> {
         let mut newest = BTreeMap::new();
         for List { content, .. } in &self.lists {
             let Some(updates) = content.updates() else { continue };
-            let known = newest.entry(content.issuer()).or_insert(updates);
+            let known = newest.entry((content.issuer(), content.scope())).or_insert(updates);
             *known = updates.max(*known);
         }
         let lifetime = |(begins, ends)| Lifetime {

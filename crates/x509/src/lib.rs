@@ -14,11 +14,13 @@ mod key;
 mod owned;
 mod path;
 mod revocation;
+mod scope;
 
 pub use certificate::Certificate;
 pub use key::{Hash, KeyKind, Method, PrivateKey, PublicKey};
 pub use path::{Fault, PathError, validate};
 pub use revocation::RevocationList;
+pub use scope::Reasons;
 
 #[cfg(test)]
 mod tests {

@@ -3,8 +3,9 @@
 use crate::certificate::{Certificate, name_der};
 use crate::key::PublicKey;
 use crate::owned::Owned;
+use crate::scope::{self, Reasons};
 use aws_lc_sys as lc;
-use std::ptr;
+use std::{ptr, slice};
 
 /// A decoded revocation list. Nothing has checked its signature.
 pub struct RevocationList(Owned<lc::X509_CRL>);
@@ -42,8 +43,8 @@ impl RevocationList {
         seconds(last).zip(seconds(next))
     }
 
-    /// Whether a critical extension changes what its entries mean, as in a delta list. One that
-    /// only names the list's distribution point does not.
+    /// Whether a critical extension changes what its entries mean, as in a delta list. The
+    /// issuing distribution point is known: see [`Self::coverage`].
     pub fn has_unknown_meaning(&self) -> bool {
         let list = self.0.as_ptr();
         // SAFETY: each index is that of an extension of the list.
@@ -54,6 +55,28 @@ impl RevocationList {
                     && lc::OBJ_obj2nid(lc::X509_EXTENSION_get_object(extension))
                         != lc::NID_issuing_distribution_point
             })
+        }
+    }
+
+    /// Returns the revocation reasons for which the certificate is within this CRL's scope.
+    pub fn coverage(&self, certificate: &Certificate) -> Reasons {
+        scope::coverage(&self.0, certificate)
+    }
+
+    /// Its issuing distribution point in DER form; empty if it has none. CRLs of one issuer replace
+    /// each other only if this is equal.
+    pub fn scope(&self) -> &[u8] {
+        let (list, nid) = (self.0.as_ptr(), lc::NID_issuing_distribution_point);
+        // SAFETY: the extension is a part of the list, and lives as long. It is not empty, since
+        // the library has decoded it.
+        unsafe {
+            let index = lc::X509_CRL_get_ext_by_NID(list, nid, -1);
+            if index < 0 {
+                return &[];
+            }
+            let value = lc::X509_EXTENSION_get_data(lc::X509_CRL_get_ext(list, index));
+            let length = usize::try_from(lc::ASN1_STRING_length(value)).unwrap_or(0);
+            slice::from_raw_parts(lc::ASN1_STRING_get0_data(value), length)
         }
     }
 
