@@ -417,9 +417,16 @@ unsafe extern "C-unwind" fn get_password(
         }
         Err(code) => code,
     };
-    // SAFETY: our own bytes.
-    unsafe { libc::explicit_bzero(password.as_mut_ptr().cast(), password.len()) };
+    wipe(&mut password);
     outcome
+}
+
+/// Overwrites a secret in a way that the compiler keeps. `explicit_bzero` needs glibc 2.25.
+fn wipe(secret: &mut [u8]) {
+    for byte in secret {
+        // SAFETY: the pointer comes from a reference.
+        unsafe { std::ptr::write_volatile(byte, 0) };
+    }
 }
 
 unsafe extern "C" {
@@ -441,13 +448,13 @@ unsafe fn read_password(
         }
         // SAFETY: the text belongs to the C library, which is asked by one thread.
         let typed = unsafe {
-            getpass(c"Password: ".as_ptr()).as_mut().map(|text| CStr::from_ptr(text).to_bytes())
-        }
-        .ok_or(FAIL)?;
+            let text =
+                std::ptr::NonNull::new(getpass(c"Password: ".as_ptr())).ok_or(FAIL)?.as_ptr();
+            std::slice::from_raw_parts_mut(text.cast::<u8>(), libc::strlen(text))
+        };
         let length = typed.len().min(LONGEST_PASSWORD);
         password[..length].copy_from_slice(&typed[..length]);
-        // SAFETY: the C library's own text.
-        unsafe { libc::explicit_bzero(typed.as_ptr().cast_mut().cast(), typed.len()) };
+        wipe(typed);
         return Ok(length);
     }
     // SAFETY: the caller's promise.
@@ -484,8 +491,7 @@ unsafe fn read_password(
             Ok(length)
         }
     });
-    // SAFETY: our own bytes.
-    unsafe { libc::explicit_bzero(content.as_mut_ptr().cast(), content.len()) };
+    wipe(&mut content);
     let length = outcome?;
     password[length] = 0;
     // A password ends with its first NUL.
