@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients::target;
+use crate::dependencies::UNOPTIMISED;
 use crate::prerequisites::is_in_path;
 use crate::process::{cargo, execute, text};
 use crate::processor::{Processor, add_rust_target};
+use crate::sysroot;
 
 /// The options that [`Build::take_option`] reads.
 pub const USAGE: &str = "  --target PROCESSOR      x86_64 or aarch64 instead of this machine's
@@ -21,6 +23,8 @@ const LIBRARY: &str = "library";
 pub struct Build {
     pub processor: Processor,
     pub is_debug: bool,
+    /// Whether to link against the old glibc of [`sysroot`] instead of this machine's.
+    pub uses_sysroot: bool,
     pub program: Option<PathBuf>,
     /// Directory of the C library's shared libraries and archives.
     pub libraries: Option<PathBuf>,
@@ -42,7 +46,13 @@ pub fn path(option: &str, rest: &mut Rest<'_>) -> Result<PathBuf, String> {
 
 impl Build {
     pub fn new() -> Self {
-        Self { processor: Processor::NATIVE, is_debug: false, program: None, libraries: None }
+        Self {
+            processor: Processor::NATIVE,
+            is_debug: false,
+            uses_sysroot: false,
+            program: None,
+            libraries: None,
+        }
     }
 
     /// Reads one of the options of [`USAGE`].
@@ -61,11 +71,7 @@ impl Build {
     pub fn program(&mut self, root: &Path) -> Result<PathBuf, String> {
         let program = match self.program.take() {
             Some(program) => program,
-            None => {
-                let mut build = self.cargo(root, "release", self.foreign_triple()?.as_deref())?;
-                execute(build.args(["-p", "oxkeeper"]))?;
-                self.directory("release")?.join("oxkeeper")
-            }
+            None => self.compile(root, "release", &["oxkeeper"], &["oxkeeper"])?.join("oxkeeper"),
         };
         self.processor.check_file(&program)?;
         Ok(self.program.insert(program).clone())
@@ -76,12 +82,10 @@ impl Build {
         let libraries = match self.libraries.take() {
             Some(libraries) => libraries,
             None => {
-                let mut build = self.cargo(root, LIBRARY, self.foreign_triple()?.as_deref())?;
-                for shell in ["mt-shared", "mt-static", "st-shared", "st-static"] {
-                    build.arg("-p").arg(format!("oxkeeper-capi-{shell}"));
-                }
-                execute(&mut build)?;
-                self.directory(LIBRARY)?
+                let packages = ["mt-shared", "mt-static", "st-shared", "st-static"]
+                    .map(|shell| format!("oxkeeper-capi-{shell}"));
+                let binaries = ["libzookeeper_mt.so", "libzookeeper_st.so"];
+                self.compile(root, LIBRARY, &packages.each_ref().map(String::as_str), &binaries)?
             }
         };
         self.processor.check_file(&libraries.join("libzookeeper_mt.so"))?;
@@ -101,7 +105,7 @@ impl Build {
         let processor = self.processor;
         let musl = format!("{}-unknown-linux-musl", processor.0);
         // AWS-LC calls the C library, so it must be compiled with the headers of musl.
-        let variable = format!("CC_{}", musl.replace('-', "_"));
+        let variable = compiler_variable(&musl);
         let usual = [format!("{}-linux-musl-gcc", processor.0), processor.tool("musl-gcc")];
         let compiler =
             std::env::var(&variable).ok().or(usual.into_iter().find(|name| is_in_path(name)));
@@ -119,6 +123,32 @@ impl Build {
         Ok(directory.join(triple).join(self.directory_name("release")).join("oxkeeper"))
     }
 
+    /// Compiles packages with dynamic linking, and returns the directory of their binaries.
+    fn compile(
+        &self,
+        root: &Path,
+        profile: &str,
+        packages: &[&str],
+        binaries: &[&str],
+    ) -> Result<PathBuf, String> {
+        let triple = self.explicit_triple()?;
+        let mut build = self.cargo(root, profile, triple.as_deref())?;
+        if let Some(triple) = triple.filter(|_| self.uses_sysroot) {
+            let compiler = sysroot::compiler(self.processor)?;
+            build.env(linker_variable(&triple), &compiler);
+            build.env(compiler_variable(&triple), &compiler);
+            build.arg("--target-dir").arg(sysroot::target_directory());
+            // No other build shares this directory, and a debug build here only tests the linking.
+            build.args(["--config", UNOPTIMISED]);
+        }
+        execute(build.args(packages.iter().flat_map(|package| ["-p", package])))?;
+        let directory = self.directory(profile)?;
+        if self.uses_sysroot {
+            binaries.iter().try_for_each(|name| sysroot::check(&directory.join(name)))?;
+        }
+        Ok(directory)
+    }
+
     fn cargo(&self, root: &Path, profile: &str, triple: Option<&str>) -> Result<Command, String> {
         let mut build = cargo(root);
         build.args(["build", "--locked", "--profile", if self.is_debug { "dev" } else { profile }]);
@@ -127,7 +157,7 @@ impl Build {
             self.processor.check_tools()?;
             add_rust_target(triple)?;
             build.args(["--target", triple]);
-            let linker = format!("CARGO_TARGET_{}_LINKER", triple.replace('-', "_").to_uppercase());
+            let linker = linker_variable(triple);
             if !self.processor.is_native() && std::env::var_os(&linker).is_none() {
                 build.env(linker, self.processor.tool("gcc"));
             }
@@ -135,19 +165,30 @@ impl Build {
         Ok(build)
     }
 
-    fn foreign_triple(&self) -> Result<Option<String>, String> {
-        (!self.processor.is_native()).then(|| self.processor.triple()).transpose()
+    /// Returns the value of cargo's `--target`, unless this is an ordinary build for this machine.
+    fn explicit_triple(&self) -> Result<Option<String>, String> {
+        let is_cross = self.uses_sysroot || !self.processor.is_native();
+        is_cross.then(|| self.processor.triple()).transpose()
     }
 
     /// Returns where cargo puts what it builds with a profile.
     fn directory(&self, profile: &str) -> Result<PathBuf, String> {
-        let triple = self.foreign_triple()?.unwrap_or_default();
-        Ok(target().join(triple).join(self.directory_name(profile)))
+        let triple = self.explicit_triple()?.unwrap_or_default();
+        let base = if self.uses_sysroot { sysroot::target_directory() } else { target() };
+        Ok(base.join(triple).join(self.directory_name(profile)))
     }
 
     fn directory_name<'a>(&self, profile: &'a str) -> &'a str {
         if self.is_debug { "debug" } else { profile }
     }
+}
+
+fn compiler_variable(triple: &str) -> String {
+    format!("CC_{}", triple.replace('-', "_"))
+}
+
+fn linker_variable(triple: &str) -> String {
+    format!("CARGO_TARGET_{}_LINKER", triple.replace('-', "_").to_uppercase())
 }
 
 /// Returns the commit that `--version` prints. A tree without git, or with changes, has none.

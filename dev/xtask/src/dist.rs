@@ -33,6 +33,7 @@ kinds; without one, all:
 options:
   --out DIR               write there instead of target/dist
   --quick                 compress less
+  --host-glibc            link against this machine's glibc instead of 2.17; needs no micromamba
   --static-program FILE   take this static program for the images and the static tarball
   --build-static          build the static program also if --program is given";
 
@@ -82,7 +83,7 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut dist = Dist {
         root: root.to_owned(),
         out: target().join("dist"),
-        build: Build::new(),
+        build: Build { uses_sysroot: true, ..Build::new() },
         is_prebuilt: false,
         builds_static: false,
         static_program: None,
@@ -95,6 +96,7 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
         match argument.as_str() {
             "--static-program" => dist.static_program = Some(build::path(argument, &mut rest)?),
             "--build-static" => dist.builds_static = true,
+            "--host-glibc" => dist.build.uses_sysroot = false,
             "--quick" => dist.is_quick = true,
             "--out" => dist.out = build::path(argument, &mut rest)?,
             other => match KINDS.iter().find(|(kind, _)| *kind == other) {
@@ -104,6 +106,7 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
         }
     }
     dist.is_prebuilt = dist.build.program.is_some();
+    dist.build.uses_sysroot &= !dist.is_prebuilt;
     stage::reset_umask();
     for (name, build) in if wanted.is_empty() { KINDS.iter().collect() } else { wanted } {
         println!("== {name}");

@@ -23,6 +23,7 @@ mod processor;
 mod real;
 mod secure_c;
 mod stage;
+mod sysroot;
 mod test;
 
 type Command = fn(&Path, &[String]) -> Result<(), String>;

@@ -48,6 +48,9 @@ pub fn deb(dist: &mut Dist) -> Result<(), String> {
     let (stage, mut command) = prepare(dist, "dpkg-buildpackage", ("dh", "debhelper"))?;
     let tree = stage.below(TREE);
     write_debian(dist, &tree)?;
+    if dist.build.uses_sysroot {
+        tree.text("debian/shlibs.local", &crate::sysroot::debian_dependencies())?;
+    }
     command.args(["--no-check-builddeps", "--rules-target=binary"]);
     command.env("DEB_BUILD_OPTIONS", "noautodbgsym");
     command.env("DPKG_DEB_COMPRESSOR_TYPE", if dist.is_quick { "gzip" } else { "xz" });
