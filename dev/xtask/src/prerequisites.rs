@@ -166,11 +166,11 @@ pub static XFS: Need = Need {
     }),
     ..Need::packages("xfs", &["xfsprogs"])
 };
-/// The test that needs the API server of Kubernetes installs it with micromamba.
+/// Tests install the API server of Kubernetes, and an old glibc, with micromamba.
 pub static MICROMAMBA: Need = Need {
     optional: Some(Optional {
         is_there: || is_in_path("micromamba"),
-        lack: "micromamba is missing, so the test with Kubernetes is ignored",
+        lack: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are ignored",
     }),
     ..Need::packages("micromamba", &[])
 };

@@ -82,6 +82,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("healthy_leader", &[&JAVA, &NETWORK], &[Sequential, Alone]),
     ("histories", &[&JAVA], &[Patient]),
     ("kafka", &[&JAVA], &[]),
+    ("kerberos_servers", &[&KDC], &[Patient]),
     ("kerberos_tokens", &[&JAVA, &KDC], &[Patient]),
     ("kill", &[&JAVA], &[]),
     ("limits", &[], &[]),

@@ -42,6 +42,8 @@ const REBUILDING: &[(&str, &str)] = &[
     (ARM64_PACKAGES, "arm64::"),
 ];
 
+/// The step, and a part of its test's name. It builds the packages that it runs.
+const OLD_GLIBC: &str = "old_glibc";
 const ARM64_BUILD: &str = "arm64 build";
 const ARM64_PACKAGES: &str = "arm64 packages";
 
@@ -117,6 +119,7 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
         steps.push(match file.as_str() {
             "hbase" => step.needs(&[&HBASE]),
             "kafka" => step.needs(&[&KAFKA]),
+            "kerberos_servers" => step.args(&["--skip", OLD_GLIBC]),
             "packages" => {
                 REBUILDING.iter().fold(step, |step, (_, word)| step.args(&["--skip", word]))
             }
@@ -131,6 +134,8 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             _ => step,
         }
     }));
+    let old_glibc = black_box(OLD_GLIBC, "kerberos_servers").args(&["--ignored", OLD_GLIBC]);
+    steps.push(old_glibc.needs(&[&crate::prerequisites::PACKAGING]).only_with(&MICROMAMBA));
     steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
