@@ -33,7 +33,7 @@ kinds; without one, all:
 options:
   --out DIR               write there instead of target/dist
   --quick                 compress less
-  --host-glibc            link against this machine's glibc instead of 2.17; needs no micromamba
+  --host-glibc            link against this machine's glibc instead of 2.17, as without micromamba
   --static-program FILE   take this static program for the images and the static tarball
   --build-static          build the static program also if --program is given";
 
@@ -107,6 +107,13 @@ fn run_for_one_target(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
     dist.is_prebuilt = dist.build.program.is_some();
     dist.build.uses_sysroot &= !dist.is_prebuilt;
+    if dist.build.uses_sysroot && !crate::prerequisites::is_in_path("micromamba") {
+        eprintln!(
+            "warning: micromamba is missing, so the binaries will need this machine's glibc or a \
+             newer one. Install micromamba to link against glibc 2.17, as a release must"
+        );
+        dist.build.uses_sysroot = false;
+    }
     stage::reset_umask();
     for (name, build) in if wanted.is_empty() { KINDS.iter().collect() } else { wanted } {
         println!("== {name}");

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients::target;
-use crate::prerequisites::is_in_path;
 use crate::process::{execute, text};
 use crate::processor::Processor;
 use crate::stage::Stage;
@@ -46,13 +45,6 @@ exec {} --sysroot="$root" -B "$root/usr/lib64" -isystem "$root/usr/include" \
 fn install(processor: Processor, prefix: &Path) -> Result<(), String> {
     let platform = if processor.0 == "x86_64" { "64" } else { processor.0 };
     let package = format!("sysroot_linux-{platform}={GLIBC}");
-    if !is_in_path("micromamba") {
-        return Err(format!(
-            "micromamba is missing. It installs {package} from conda-forge, which releases are \
-             linked against. Install micromamba, or pass --host-glibc to build for systems with \
-             this machine's glibc or a newer one"
-        ));
-    }
     let _ = std::fs::remove_dir_all(prefix);
     let mut create = Command::new("micromamba");
     create.args(["create", "-y", "-q", "--override-channels", "-c", "conda-forge", "-p"]);
