@@ -471,8 +471,8 @@ impl Peer {
     /// Draws the pause before the next election: random for observers, so that they do not all
     /// reconnect together.
     fn draw_pause_ms(&mut self) -> u64 {
-        if std::mem::take(&mut self.shared.must_pause) {
-            return self.shared.options.tick_ms;
+        if self.shared.pause_ms > 0 {
+            return std::mem::take(&mut self.shared.pause_ms);
         }
         if !self.shared.is_observer() {
             return 0;

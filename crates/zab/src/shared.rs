@@ -77,8 +77,8 @@ pub(crate) struct Shared {
     /// The role ends because the leader lacks what is committed here: the election must not choose
     /// it again.
     pub refuses_leader: bool,
-    /// The leader cannot be followed now, so the next election begins after a pause.
-    pub must_pause: bool,
+    /// The pause before the next election, if the leader cannot be followed now.
+    pub pause_ms: u64,
     /// The tree differs from the leader's, so the next leader is asked for a snapshot.
     pub has_diverged: bool,
     /// See [`crate::Peer::prefer_diff`].
@@ -134,7 +134,7 @@ impl Shared {
             is_allowed_by_operator: durable.is_counted,
             heard: Heard::default(),
             refuses_leader: false,
-            must_pause: false,
+            pause_ms: 0,
             has_diverged: durable.has_diverged,
             wants_diff: false,
             left_for_snapshot: None,

@@ -26,6 +26,8 @@ struct World {
     blocked: BTreeSet<usize>,
     /// The member that can still connect to them.
     exempt: Option<usize>,
+    /// The member whose quorum port is behind a proxy that accepts connections and closes them.
+    proxied: Option<usize>,
     links: BTreeMap<End, End>,
     next_link: u64,
     /// Directions in which nothing arrives.
@@ -68,6 +70,7 @@ impl World {
             listens: [false; 3],
             blocked: BTreeSet::new(),
             exempt: None,
+            proxied: None,
             links: BTreeMap::new(),
             next_link: 1,
             muted: BTreeSet::new(),
@@ -164,6 +167,10 @@ impl World {
                 let to = leader.0 as usize - 1;
                 if self.blocked.contains(&to) && self.exempt != Some(at) {
                     return;
+                }
+                if self.proxied == Some(to) {
+                    let inputs = [Input::LinkUp { link }, Input::LinkDown { link }];
+                    return self.inputs[at].extend(inputs);
                 }
                 if !self.listens[to] || self.is_muted(at, to) || self.is_muted(to, at) {
                     return self.inputs[at].push_back(Input::LinkDown { link });
@@ -375,6 +382,18 @@ fn an_unreachable_winner_is_replaced_even_if_its_vote_is_needed() {
         let mut world = with_unreachable_winner();
         world.asleep.extend(down);
         world.run(3000);
+        assert_eq!(world.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
+    }
+}
+
+#[test]
+fn a_winner_whose_port_closes_every_connection_is_replaced() {
+    for down in [None, Some(0)] {
+        let mut world = World::new(None);
+        world.proxied = Some(2);
+        world.asleep.extend(down);
+        world.reset_links();
+        world.run(4000);
         assert_eq!(world.roles()[1..], [Role::Leading, Role::Following], "{down:?}");
     }
 }

@@ -49,6 +49,14 @@ impl Following {
             .then_some(Obstacle::VoteUncounted(self.leader))
     }
 
+    /// Returns whether the leader's port has closed this link, and those before, without an answer.
+    pub fn is_turned_away(&self, shared: &Shared) -> bool {
+        let is_repeated = |(sid, links)| sid == self.upstream.sid && links >= REFUSALS;
+        self.stage == Stage::Registering
+            && self.link.is_none()
+            && shared.unanswered.is_some_and(is_repeated)
+    }
+
     /// Notes that the leader cannot be reached. An observer just tries the next observer master.
     pub(super) fn note_unreachable(&self, shared: &mut Shared) {
         if !self.is_fed() {
@@ -148,7 +156,7 @@ impl Following {
             });
             // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
             // back.
-            shared.must_pause = true;
+            shared.pause_ms = shared.options.tick_ms;
             return Err("the leader's epoch is lower than one that was promised");
         }
         // `epoch-promised-once`: two candidates can choose the same epoch. If this server has

@@ -61,6 +61,14 @@ impl Peer {
     pub(super) fn note_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.has_waited_longer(now_ms, MIN_ATTEMPT_MS),
+            // A proxy without a backend accepts connections and closes them at once. The pause
+            // bounds the rate of elections, and lets the leader see that nobody has connected.
+            State::Following(following)
+                if !following.is_observer() && following.is_turned_away(&self.shared) =>
+            {
+                self.shared.pause_ms = MIN_ATTEMPT_MS + 2 * HEARTBEAT_MS;
+                true
+            }
             // A leader announces its epoch once a quorum has connected. So either this server
             // could not connect, or a voter that the quorum needs.
             State::Following(following) if !following.is_admitted() => {
