@@ -13,6 +13,10 @@ const CONTAINER_FRACTION: u64 = 8;
 const MIN_DEFAULT_BYTES: usize = 4 << 20;
 /// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
 const MAX_DIP_MS: u64 = 2000;
+/// A longer reply exceeds the default `jute.maxbuffer`.
+const ORDINARY_REPLY_BYTES: usize = 1 << 20;
+/// The rate at which a front builds long replies far over the budget.
+const PACED_BYTES_PER_MS: usize = 2 << 10;
 
 /// How much of the budget is used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +30,7 @@ pub enum Pressure {
     High,
     /// More than the budget. Very long replies wait, and stalled connections are closed in time.
     Over,
-    /// More than twice the budget. Long replies wait, and lagging connections are closed.
+    /// More than twice the budget. Long replies are paced, and lagging connections are closed.
     FarOver,
     /// More than three times the budget. The connections that retain most are closed without waiting.
     Ceiling,
@@ -141,11 +145,11 @@ impl Budget {
         })
     }
 
-    /// Returns the length above which a reply waits for memory.
+    /// Returns the length above which a reply needs the consent of [`ReplyPacer`].
     pub(super) fn max_reply_bytes(&self, pressure: Pressure) -> Option<usize> {
         match pressure {
             Pressure::Low | Pressure::Raised | Pressure::High => None,
-            Pressure::Over => Some(self.scaled(1 << 20)),
+            Pressure::Over => Some(self.scaled(ORDINARY_REPLY_BYTES)),
             Pressure::FarOver | Pressure::Ceiling => Some(self.scaled(64 << 10)),
         }
     }
@@ -164,6 +168,24 @@ impl Budget {
         let shared = interned.entry(hash).or_default().get_or_insert_with(|| bytes.to_vec());
         drop(interned);
         if *shared == *bytes { shared } else { Shared::new(bytes.to_vec()) }
+    }
+}
+
+/// Paces the long replies of one front over the budget. A single client gets an ordinary one at
+/// once. A crowd gets them in turn, so that they do not drive the server to the ceiling.
+#[derive(Default)]
+pub(super) struct ReplyPacer {
+    next_ms: u64,
+}
+
+impl ReplyPacer {
+    /// Returns whether a reply of this length may be built now, and counts it if so.
+    pub fn admit(&mut self, budget: &Budget, now_ms: u64, bytes: usize) -> bool {
+        let is_admitted = bytes <= budget.scaled(ORDINARY_REPLY_BYTES) && now_ms >= self.next_ms;
+        if is_admitted {
+            self.next_ms = now_ms + ((bytes << budget.shift) / PACED_BYTES_PER_MS) as u64;
+        }
+        is_admitted
     }
 }
 

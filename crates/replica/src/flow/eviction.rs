@@ -2,8 +2,8 @@
 //!
 //! Only a connection that retains a notable part of the memory is a candidate. Over the budget it
 //! is closed when it has read nothing for two thirds of its session timeout, after which its client
-//! would disconnect anyway. At twice the budget it is closed as soon as it lags: it is not reading,
-//! or its events pile up. At the ceiling even a steady reader is closed.
+//! would disconnect anyway. At twice the budget it is closed as soon as it lags: it has read nothing
+//! for a third of its timeout, or its events pile up. At the ceiling even a steady reader is closed.
 //!
 //! The heaviest connections go first, but a front sees only its own. So each front starts with a
 //! high threshold, and lowers it for as long as the pressure stays urgent.
@@ -155,13 +155,15 @@ impl Policy {
     ) -> Option<(usize, Eviction)> {
         // Counted up to the last attempt, since a reactor that was paused has offered nothing.
         let idle_ms = stall.tried_ms.saturating_sub(stall.accepted_ms);
-        let keeps_up =
-            idle_ms < READING_MS && stall.grown_ms.is_none_or(|ms| self.now_ms >= ms + READING_MS);
+        let is_growing = stall.grown_ms.is_some_and(|ms| self.now_ms < ms + READING_MS);
+        let keeps_up = idle_ms < READING_MS && !is_growing;
+        // A shorter pause may be a garbage collection, which is normal.
+        let lags = is_growing || idle_ms >= (timeout_ms / 3).max(READING_MS);
         let (min_rank, reason) =
             if stall.is_blocked && idle_ms >= grace_ms(timeout_ms).max(READING_MS) {
                 (0, Eviction::Stalled)
             } else if stall.is_blocked || self.now_ms >= stall.since_ms + SERVER_BACKLOG_MS {
-                (self.min_rank?, if keeps_up { Eviction::Ceiling } else { Eviction::Lagging })
+                (self.min_rank?, if lags { Eviction::Lagging } else { Eviction::Ceiling })
             } else {
                 return None;
             };
@@ -203,10 +205,15 @@ mod tests {
 
     #[test]
     fn heavy_connections_go_first_and_steady_readers_only_at_the_ceiling() {
-        assert_eq!(closed(129, false, 50 << 20), Some((2000, Eviction::Lagging)));
-        assert_eq!(closed(129, false, 1 << 20), Some((2050, Eviction::Lagging)));
+        assert_eq!(closed(193, false, 50 << 20), Some((2000, Eviction::Ceiling)));
+        assert_eq!(closed(193, false, 1 << 20), Some((2050, Eviction::Ceiling)));
         assert_eq!(closed(192, true, 50 << 20), None);
         assert_eq!(closed(193, true, 1 << 20), Some((2090, Eviction::Ceiling)));
+    }
+
+    #[test]
+    fn below_the_ceiling_a_client_may_pause_for_a_third_of_its_timeout() {
+        assert_eq!(closed(192, false, 50 << 20), Some((10_000, Eviction::Lagging)));
     }
 
     #[test]

@@ -13,6 +13,7 @@ const PROOF_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(super) struct Liveness {
     proven_ms: u64,
+    received_ms: u64,
     /// Until then, arriving bytes may be old.
     behind_until_ms: Option<u64>,
     /// Size of such bytes since the last proof.
@@ -27,6 +28,7 @@ impl Liveness {
     }
 
     pub fn received(&mut self, now_ms: u64, bytes: usize) {
+        self.received_ms = now_ms;
         self.old_bytes += bytes;
         if self.behind_until_ms.is_none() || self.old_bytes >= PROOF_BYTES {
             self.prove(now_ms);
@@ -42,7 +44,8 @@ impl Liveness {
         if is_full {
             self.behind_until_ms = Some(now_ms + CATCH_UP_MS);
         } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
-            self.prove(now_ms);
+            // Not `now_ms`: other clients fill and empty the pool, which proves nothing.
+            self.prove(self.proven_ms.max(self.received_ms));
         }
     }
 
@@ -82,8 +85,19 @@ mod tests {
         assert_eq!(closed_ms(u64::MAX, 1 << 20), None, "more than sockets can buffer");
         assert_eq!(
             closed_ms(3000, 10_000),
-            Some(9400),
+            Some(8900),
             "silence counts from the end of the trickle"
         );
+    }
+
+    #[test]
+    fn a_pool_that_others_fill_and_empty_proves_nothing() {
+        let mut liveness = Liveness::default();
+        let closed_ms = (0..60_000).step_by(100).find(|&now_ms| {
+            liveness.throttled(now_ms);
+            liveness.observe(now_ms, now_ms % 2000 < 1000);
+            liveness.is_unverifiable(now_ms, 6000)
+        });
+        assert_eq!(closed_ms, Some(6000));
     }
 }

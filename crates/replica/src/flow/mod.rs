@@ -34,6 +34,7 @@ pub(crate) use throttle::{Client, Delayed};
 
 use crate::limits::{Limits, Load};
 use crate::request::Parked;
+use budget::ReplyPacer;
 use eviction::Stall;
 use oxkeeper_proto::{OpCode, ReadKind, SessionId};
 use oxkeeper_tree::Tree;
@@ -104,6 +105,7 @@ pub struct FlowControl {
     reserved_bytes: usize,
     pressure: Pressure,
     allowance_bytes: usize,
+    pacer: ReplyPacer,
     throttle: Throttle,
     reviews: Reviews,
     /// Before a reload, no deferred request is started.
@@ -133,6 +135,7 @@ impl FlowControl {
             timers: BinaryHeap::new(),
             reserved_bytes: 0,
             pressure: Pressure::Low,
+            pacer: ReplyPacer::default(),
             is_quiescing: false,
             skipped_checks: 0,
         }
@@ -386,21 +389,21 @@ impl FlowControl {
         self.lanes[slot as usize].pipeline.charge(bytes);
     }
 
-    /// Returns whether a read has to wait, because its reply needs much memory over the budget.
-    pub(crate) fn lacks_memory(
+    /// Returns the length of a read's reply, if it may have to wait for memory.
+    pub(crate) fn long_reply_bytes(
         &self,
         tree: &Tree,
         session: SessionId,
         op: ReadKind,
         body: &[u8],
-    ) -> bool {
+    ) -> Option<usize> {
         let op = OpCode::from(op);
-        let Some(max_bytes) = self.limits.unsent.max_reply_bytes(self.pressure) else {
-            return false;
-        };
+        let max_bytes = self.limits.unsent.max_reply_bytes(self.pressure)?;
         // Data is shared with the tree, and a client needs its watches back at once.
-        !matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
-            && forecast::exact_reply_bytes(tree, session, op, body) > max_bytes
+        if matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
+            return None;
+        }
+        Some(forecast::exact_reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
     }
 
     /// Takes the first parked read and what it has waited for, unless it has to wait for memory.
@@ -411,10 +414,10 @@ impl FlowControl {
         client: Client<'_>,
     ) -> Option<(Parked, Wait)> {
         let read = self.pipeline(client.slot).parked().front()?;
-        // Far over the budget, more long replies would only get other connections closed.
-        let may_wait =
-            now_ms < read.received_ms + client.max_wait_ms() || self.pressure >= Pressure::FarOver;
-        let waits = may_wait && self.lacks_memory(tree, client.session, read.op, &read.body);
+        // The wait is bounded at any pressure: the client's pings lie unread behind the request.
+        let waits = now_ms < read.received_ms + client.max_wait_ms()
+            && (self.long_reply_bytes(tree, client.session, read.op, &read.body))
+                .is_some_and(|bytes| !self.pacer.admit(&self.limits.unsent, now_ms, bytes));
         let pipeline = &mut self.lanes[client.slot as usize].pipeline;
         if !waits {
             return pipeline.pop_parked();

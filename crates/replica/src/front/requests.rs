@@ -118,7 +118,7 @@ impl Front {
             self.flow.pressure() >= Pressure::Over || body.len() > WATCHES_PART_BYTES;
         let is_costly = || {
             self.has_parts(op, body)
-                || self.flow.lacks_memory(context.tree, self.session(slot), op, body)
+                || self.flow.long_reply_bytes(context.tree, self.session(slot), op, body).is_some()
         };
         if self.flow.pipeline(slot).len() > 0 || (may_be_costly && is_costly()) {
             return self.park(context, request);

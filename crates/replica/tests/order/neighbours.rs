@@ -124,30 +124,48 @@ fn no_write_follows_a_read_with_a_long_reply() {
     }
 }
 
+/// Returns a server whose pending output has this size, and the holder of that output.
+fn under_pressure(children: i32, used_mib: usize) -> (World, u32, Output) {
+    let (mut world, slot) = World::with_children(children);
+    let mut ledger = Ledger::new(&world.limits.unsent);
+    let mut ballast = Output::default();
+    ballast.settle(used_mib << 20, &mut ledger);
+    world.front.balance(&mut ledger);
+    (world, slot, ballast)
+}
+
 #[test]
-fn only_a_long_list_waits_for_memory_and_without_a_limit_only_far_over_the_budget() {
-    for (children, used_mib, waits) in
-        [(60, 200, false), (1000, 127, false), (70, 129, true), (1100, 90, true)]
-    {
-        let (mut world, slot) = World::with_children(children);
-        let mut ledger = Ledger::new(&world.limits.unsent);
-        let mut ballast = Output::default();
-        ballast.settle(used_mib << 20, &mut ledger);
-        world.front.balance(&mut ledger);
-        assert_eq!(world.frame(slot, &list(100, "/q")) == Flow::Pause, waits);
+fn only_a_very_long_list_waits_for_memory_and_for_a_quarter_of_the_timeout() {
+    for (children, used_mib, waits) in [
+        (60, 200, false),
+        (1000, 127, false),
+        (1000, 200, false),
+        (1100, 90, true),
+        (1100, 200, true),
+    ] {
+        let (mut world, slot, _ballast) = under_pressure(children, used_mib);
+        world.frame(slot, &list(100, "/q"));
+        world.work(0, slot);
         if waits {
             world.work(900, slot);
             assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
-            if used_mib > 128 {
-                world.work(2000, slot);
-                assert!(world.xids(slot).is_empty());
-                ballast.clear(&mut ledger);
-                world.front.balance(&mut ledger);
-            }
             world.work(100, slot);
         }
         assert_eq!((world.xids(slot), world.front.is_paused(slot)), (vec![100], false));
     }
+}
+
+#[test]
+fn far_over_the_budget_long_lists_are_paced() {
+    let (mut world, slot, _ballast) = under_pressure(500, 129);
+    world.frame(slot, &list(100, "/q"));
+    world.work(0, slot);
+    assert_eq!(world.xids(slot), [100]);
+    world.frame(slot, &list(101, "/q"));
+    world.work(200, slot);
+    assert_eq!(world.front.flow().read_wait(slot, 0), Some(Wait::Memory));
+    world.work(100, slot);
+    assert_eq!(world.xids(slot), [101]);
 }
 
 #[test]
