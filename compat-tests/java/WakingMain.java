@@ -2,7 +2,7 @@ import org.apache.zookeeper.server.quorum.CommitProcessor;
 import org.apache.zookeeper.server.quorum.QuorumPeerMain;
 
 /**
- * Runs ZooKeeper 3.8.0 and wakes its CommitProcessor five times a second.
+ * Runs ZooKeeper 3.8.0 or older and wakes its CommitProcessor five times a second.
  *
  * That thread looks at its queues before it takes the monitor on which it waits. A request that
  * arrives in between is not served until the next one wakes the thread. A real client's ping does

@@ -186,6 +186,9 @@ impl Ensemble {
     /// The `server.N` lines of a member. They are the same for all unless the plan has unreachable
     /// addresses.
     fn server_lines(&self, of: usize) -> Vec<(String, String)> {
+        // ZooKeeper 3.4 cannot parse a client address in these lines.
+        let has_3_4 = (self.plan.voters.iter().chain(&self.plan.observers))
+            .any(|subject| matches!(subject, Subject::Old(release) if release.line() == "3.4"));
         let line = |(index, host): (usize, &Ipv4Addr)| {
             let role = if index >= self.plan.voters.len() { "observer" } else { "participant" };
             let is_dead = self.plan.has_unreachable_addresses && index != of;
@@ -194,7 +197,8 @@ impl Ensemble {
             } else {
                 String::new()
             };
-            (format!("server.{}", index + 1), format!("{dead}{host}:2888:3888:{role};{host}:2181"))
+            let clients = if has_3_4 { String::new() } else { format!(";{host}:2181") };
+            (format!("server.{}", index + 1), format!("{dead}{host}:2888:3888:{role}{clients}"))
         };
         self.site.hosts.iter().enumerate().map(line).collect()
     }

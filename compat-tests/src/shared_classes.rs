@@ -13,7 +13,9 @@ const RECORD: &str = "-XX:DumpLoadedClassList=";
 /// Returns the JVM's options for a server.
 pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
     let is_recording = server.environment.iter().any(|(_, value)| value.starts_with(RECORD));
-    if is_recording { Vec::new() } else { vec![option(subject)] }
+    // An old release starts too seldom to pay for its archive.
+    let is_old = matches!(subject, Subject::Old(_));
+    if is_recording || is_old { Vec::new() } else { vec![option(subject)] }
 }
 
 /// Returns the JVM's option for the archive, which is made when it is first needed. The class path

@@ -1,6 +1,6 @@
-//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference) or ours. Each is started as its
-//! users start it, in a temporary directory on a free loopback port, and killed when the value is
-//! dropped.
+//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference), an older release or ours. Each
+//! is started as its users start it, in a temporary directory on a free loopback port, and killed
+//! when the value is dropped.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -24,6 +24,32 @@ pub enum Subject {
     Java39,
     /// The server of this workspace.
     Oxkeeper,
+    /// A release of Apache ZooKeeper before 3.8.
+    Old(OldRelease),
+}
+
+/// The old releases from Maven Central. `cargo xtask prerequisites old-java` fetches them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum OldRelease {
+    V3_4_6,
+    V3_4_14,
+    V3_5_10,
+    V3_6_4,
+    V3_7_2,
+}
+
+impl OldRelease {
+    pub const ALL: [Self; 5] =
+        [Self::V3_4_6, Self::V3_4_14, Self::V3_5_10, Self::V3_6_4, Self::V3_7_2];
+
+    pub fn version(self) -> &'static str {
+        ["3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"][self as usize]
+    }
+
+    /// The value of `oxkeeper.compatibleWith` for this release.
+    pub fn line(self) -> &'static str {
+        &self.version()[..3]
+    }
 }
 
 impl fmt::Display for Subject {
@@ -32,6 +58,7 @@ impl fmt::Display for Subject {
             Subject::Java38 => "java-3.8.0",
             Subject::Java39 => "java-3.9.6",
             Subject::Oxkeeper => "oxkeeper",
+            Subject::Old(release) => return write!(formatter, "java-{}", release.version()),
         })
     }
 }
@@ -113,18 +140,18 @@ pub fn class_path(subject: Subject) -> String {
 
 /// The jars of a Java release, as a class path.
 pub(crate) fn jars(subject: Subject) -> String {
-    match subject {
-        Subject::Java38 => "/usr/share/java/zookeeper.jar".to_owned(),
-        _ => {
-            let jars = target_directory().join("compat-java/3.9.6");
-            assert!(
-                jars.join("zookeeper-3.9.6.jar").exists(),
-                "{} is missing: run `cargo xtask prerequisites`",
-                jars.display()
-            );
-            format!("{}/*", jars.display())
-        }
-    }
+    let (version, prerequisite) = match subject {
+        Subject::Java38 => return "/usr/share/java/zookeeper.jar".to_owned(),
+        Subject::Old(release) => (release.version(), "old-java"),
+        Subject::Java39 | Subject::Oxkeeper => ("3.9.6", "java"),
+    };
+    let jars = target_directory().join("compat-java").join(version);
+    assert!(
+        jars.join(format!("zookeeper-{version}.jar")).exists(),
+        "{} is missing: run `cargo xtask prerequisites {prerequisite}`",
+        jars.display()
+    );
+    format!("{}/*", jars.display())
 }
 
 /// Copies a directory recursively.
@@ -293,7 +320,10 @@ impl Server {
                     workspace().join("compat-tests/java/logback-info.xml").display()
                 ));
             }
-            let main = if self.subject == Subject::Java38 {
+            if matches!(self.subject, Subject::Old(_)) {
+                command.arg("-Dlog4j.configuration=log4j-old-releases.properties");
+            }
+            let main = if self.subject != Subject::Java39 {
                 class_path += &format!(":{}", waking_main::directory().display());
                 waking_main::CLASS
             } else {

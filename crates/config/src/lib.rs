@@ -52,6 +52,7 @@ use std::path::{Path, PathBuf};
 pub use build::{ClientPort, Outline, PortSource, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
+pub use oxkeeper_proto::ZooKeeperVersion;
 pub use secrets::{is_secret, shown, shown_key};
 
 use crate::four_letter::Whitelist;
@@ -428,6 +429,8 @@ pub struct ServerConfig {
     pub read_only_mode_enabled: bool,
     /// reconfigEnabled.
     pub reconfig_enabled: bool,
+    /// oxkeeper.compatibleWith; `None`: nothing is restricted.
+    pub compatible_with: Option<ZooKeeperVersion>,
     /// jute.maxbuffer.
     pub jute_max_buffer_bytes: u32,
     /// jute.maxbuffer.extrasize, at least 1024.

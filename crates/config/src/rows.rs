@@ -84,7 +84,6 @@ pub(crate) use storage::*;
 
 use std::path::PathBuf;
 
-use crate::SnapshotCompression;
 use crate::key::Key;
 use crate::table::Place::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
 use crate::table::Reader::{ByKey, ByTls, Set};
@@ -94,6 +93,7 @@ use crate::value::Kind::{
     self, Bool, Choice, Class, Host, HoursOrDuration, Int, JavaInt, List, Path, Real, Secret,
     StrictBool, Text, YesNo, ZeroOrInt,
 };
+use crate::{SnapshotCompression, ZooKeeperVersion};
 
 /// The options of one file, which are a section of the manual.
 pub(crate) struct Subject {

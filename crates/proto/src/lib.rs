@@ -20,6 +20,7 @@ pub mod records;
 pub mod session;
 mod stat;
 pub mod txn;
+pub mod version;
 pub mod zxid;
 
 pub use acl::{AclEntry, AclList};
@@ -29,4 +30,5 @@ pub use lineage::{Begins, Mark, Milestone, Standing};
 pub use mutant::Mutant;
 pub use op::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};
 pub use session::SessionId;
+pub use version::ZooKeeperVersion;
 pub use zxid::Zxid;

@@ -96,6 +96,18 @@ pub static JAVA: Need = Need {
         &["libzookeeper-java", "zookeeper", "openjdk-17-jdk-headless", "maven"],
     )
 };
+/// The server of ZooKeeper 3.4.14, the one old release that CI runs.
+pub static JAVA_3_4: Need = Need {
+    builds_on: &[&JAVA],
+    fetch: || fetch_old_release("3.4.14"),
+    ..Need::packages("java-3.4", &[])
+};
+/// The servers of all old releases in `compat-tests/src/subject.rs`.
+pub static OLD_JAVA: Need = Need {
+    builds_on: &[&JAVA_3_4],
+    fetch: || ["3.4.6", "3.5.10", "3.6.4", "3.7.2"].into_iter().try_for_each(fetch_old_release),
+    ..Need::packages("old-java", &[])
+};
 /// The Java clients of 3.8 and 3.9, and Curator.
 pub static JAVA_CLIENTS: Need = Need {
     builds_on: &[&JAVA],
@@ -202,6 +214,7 @@ pub static FOR_CI: &[&Need] = &[
     &PACKAGING,
     &EXAMPLES,
     &JAVA,
+    &JAVA_3_4,
     &JAVA_CLIENTS,
     &KAZOO,
     &CHDB,
@@ -219,7 +232,7 @@ pub static FOR_CI: &[&Need] = &[
 ];
 
 /// What only the soak needs besides.
-static FOR_SOAK: &[&Need] = &[&ARM64, &MUSL, &KAFKA, &HBASE, &XFS, &MICROMAMBA];
+static FOR_SOAK: &[&Need] = &[&ARM64, &MUSL, &KAFKA, &HBASE, &OLD_JAVA, &XFS, &MICROMAMBA];
 
 /// Packages that are not needed if their program has been installed in another way.
 const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];
@@ -342,6 +355,15 @@ fn fetch_reference() -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Downloads the jars of a release before 3.8, such as `3.5.10`.
+pub(crate) fn fetch_old_release(version: &str) -> Result<(), String> {
+    let pom = clients::workspace().join("compat-tests/java/old-releases.xml");
+    let jars = clients::target().join("compat-java").join(version);
+    clients::refresh(&jars, &pom, || {
+        execute(clients::copy_jars(&pom, &jars).arg(format!("-Dzookeeper.version={version}")))
+    })
 }
 
 /// Builds the checker where `compat-tests` expects it. Go skips the build if nothing has changed.

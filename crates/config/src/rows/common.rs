@@ -87,6 +87,15 @@ options! {
         status: EnsembleOnly(ByKey),
     }
 
+    /// The oldest ZooKeeper version that must be able to follow this server and to start on its
+    /// files. Set it on every Oxkeeper member during a rolling migration, and remove it when a
+    /// rollback is no longer needed. See [its effects](compatibility.md#older-zookeeper-versions).
+    /// (Oxkeeper only.)
+    "oxkeeper.compatibleWith" => {
+        place: FileOrProperty, kind: Choice(&ZooKeeperVersion::NAMES),
+        status: Supported(Set(|c, v| c.compatible_with = ZooKeeperVersion::of_release(v.text()))),
+    }
+
     /// How many snapshots a purge retains. A value below 3 is raised to 3 with a warning.
     "autopurge.snapRetainCount" as SNAP_RETAIN_COUNT: i64 => {
         place: File, kind: ANY_INT, default: "3", unit: "snapshots",
