@@ -454,6 +454,14 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// Returns the id in `myid` if this is a standalone server on the data directory of a member.
+    /// `myid` alone proves nothing, since container images write it for every server.
+    #[must_use]
+    pub fn former_member(&self) -> Option<i64> {
+        self.my_id
+            .filter(|_| self.ensemble.is_none() && self.snap_dir().join("currentEpoch").exists())
+    }
+
     /// Returns the address for clients; by default the IPv6 wildcard, which includes IPv4.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {

@@ -33,6 +33,8 @@ pub struct Services {
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthNotes,
+    /// [`ServerConfig::former_member`] at the start: a health check must not wait for the disk.
+    pub former_member: Option<i64>,
     /// Counted by the core and read by the fronts.
     pub reports: Arc<Reports>,
     /// Which flags of ClickHouse Keeper's dialect are offered.
@@ -76,6 +78,7 @@ impl Services {
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
             health: HealthNotes::new(now_ms, config.ensemble.is_none()),
+            former_member: config.former_member(),
             reports: Arc::default(),
             dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),

@@ -51,6 +51,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
             terms_ms,
         },
         ensemble,
+        former_member: services.former_member,
         longest_turn_ms: longest_turn_ms(dispatcher),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),

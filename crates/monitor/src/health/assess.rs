@@ -25,6 +25,17 @@ pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
     format!("the certificate {subject:?} of the member at {host} does not name that host")
 }
 
+/// What to do about a standalone server on a member's files.
+pub const MEMBER_FILES_REMEDY: &str = "if its ensemble still exists, stop this server: its writes \
+                                       are not replicated (docs/troubleshooting.md#split-brain). \
+                                       Otherwise delete the file myid and reload the server";
+
+/// Says that a standalone server has the files of this member.
+#[must_use]
+pub fn member_files_text(my_id: i64) -> String {
+    format!("the server is standalone, but its data directory is that of ensemble member {my_id}")
+}
+
 /// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal.
 /// Two ticks if that is longer.
 const PATIENCE_MS: u64 = 3_000;
@@ -115,6 +126,9 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(stall);
     let headroom = past.trends.headroom(now.mono_ms, &facts.usages);
     drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
+    drafts.extend(facts.former_member.map(|id| {
+        Draft::new(Kind::MemberFiles, Severity::Warning, member_files_text(id), MEMBER_FILES_REMEDY)
+    }));
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
@@ -608,6 +622,7 @@ mod tests {
                 ..ServiceFacts::default()
             },
             ensemble: None,
+            former_member: None,
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,

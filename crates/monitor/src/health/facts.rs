@@ -56,6 +56,8 @@ pub struct Facts {
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.
     pub ensemble: Option<EnsembleFacts>,
+    /// On a standalone server, the id of the member whose data directory it has.
+    pub former_member: Option<i64>,
     /// How long the reactor that is furthest behind has been in its present turn.
     pub longest_turn_ms: u64,
     /// Since when pending output has exceeded its memory budget.

@@ -20,7 +20,9 @@ mod ports;
 mod text;
 mod units;
 
-pub use assess::{MISFIT_REMEDY, Past, assess, misfit_text};
+pub use assess::{
+    MEMBER_FILES_REMEDY, MISFIT_REMEDY, Past, assess, member_files_text, misfit_text,
+};
 pub use facts::{
     ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Limit, Repair, ServiceFacts, SyncFacts,
     Usage,
@@ -68,6 +70,7 @@ kinds! {
     Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
     ReadOnly        "read-only"      "Without a leader, only clients that accept old data are served.";
+    MemberFiles     "member-files"   "A standalone server runs on the data directory of an ensemble member.";
     MemberMissing   "member-missing" "Another member is not heard of.";
     MemberOutside   "member-outside" "Another member runs, and does not join the leader.";
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
