@@ -2,12 +2,14 @@
 //! Kerberos, and binds the ports for a moment.
 
 use crate::operator::limits;
+use crate::peers::loopback;
 use crate::peers::security::LinkSecurity;
 use crate::sasl;
 use crate::system::failure::Failure;
 use crate::tls::{self, ClientAuth, Family, Side};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
+use oxkeeper_config::ensemble::hosts_of;
 use oxkeeper_config::{
     EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR,
     MetricsProvider, ServerConfig,
@@ -177,6 +179,18 @@ pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
         }
     }
     ports.findings
+}
+
+/// Warns if this member would listen on loopback while others are on other machines.
+#[must_use]
+pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
+    let ensemble = config.ensemble.as_ref();
+    let Some(ensemble) = ensemble.filter(|it| !it.options.quorum_listen_on_all_ips) else {
+        return Vec::new();
+    };
+    let hosts = hosts_of(&ensemble.config, None);
+    let warning = |host| loopback::warning(host, loopback::resolve(host)?, &hosts);
+    ensemble.own_addresses().iter().filter_map(|own| warning(&own.host)).map(Finding::Odd).collect()
 }
 
 #[derive(Default)]

@@ -581,11 +581,13 @@ impl ElectionLinks {
     fn handle_listen_events(&mut self) {
         for event in self.listeners.take_events() {
             match event {
-                ListenEvent::Bound { address, .. } => {
+                ListenEvent::Bound { address, bound_to } => {
                     info!(
-                        "{} is accepting connections now, my election bind port: {address}",
+                        "{} is accepting connections now, my election bind port: {address} \
+                         (listening on {bound_to})",
                         self.me
                     );
+                    super::loopback::log_warning(&address.host, bound_to.ip(), &self.hosts);
                 }
                 ListenEvent::Failed { address, error } => {
                     error!("Cannot listen on the election address {address}: {error}")

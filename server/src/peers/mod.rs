@@ -16,6 +16,7 @@ pub mod link;
 pub mod links;
 mod listen;
 mod logins;
+pub mod loopback;
 mod names;
 pub mod probe;
 mod progress;
