@@ -30,6 +30,7 @@ mod members;
 mod output;
 mod preflight;
 mod security;
+mod status;
 mod words;
 
 use oxkeeper_datadir::Failure;

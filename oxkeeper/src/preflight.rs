@@ -3,16 +3,19 @@
 
 mod java_only;
 mod keeper;
+pub mod release;
+pub mod settings;
 
 use crate::commands::directories_of;
 use crate::{members, security};
 use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
+use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
 use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
-use oxkeeper_store::store::INITIALIZE;
+use oxkeeper_store::store::{INITIALIZE, check_places};
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use std::fs;
 use std::path::Path;
@@ -166,29 +169,44 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
+        report.add(start::check_own_address(&loaded.config));
         report.add(start::check_room(&loaded.config));
+        if let Some(id) = loaded.config.former_member() {
+            report.odd(&format!("{}: {MEMBER_FILES_REMEDY}", member_files_text(id)));
+        }
     }
     if let Some(places) = &places {
         let is_member = loaded.as_ref().is_some_and(|loaded| loaded.config.ensemble.is_some());
         check_log_directory(&mut report, places, is_member);
     }
     if let Some(places) = usable {
+        let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
+        check_layout(&mut report, places, trusts_logs);
         check_files(&mut report, places)?;
         if let Some(warning) = keeper::warning(places) {
             report.odd(&warning);
         }
     }
-    if let Some(config) = loaded.as_ref().map(|loaded| &loaded.config).filter(|_| asks_members)
-        && let Some(ensemble) = &config.ensemble
-    {
-        match security::as_reached(config, ensemble) {
-            Ok((config, ensemble)) => members::check(&mut report, &config, &ensemble),
-            Err(why) => report.odd(&format!(
-                "the members take clients over TLS only, and cannot be asked: {why}"
-            )),
-        }
+    if let Some(loaded) = loaded.filter(|_| asks_members) {
+        check_running_servers(&mut report, &loaded.config);
     }
     Ok(report.code)
+}
+
+/// Asks the ensemble, or the standalone server that this one replaces.
+fn check_running_servers(report: &mut Report, config: &ServerConfig) {
+    let releases = match config.ensemble.as_ref().map(|it| security::as_reached(config, it)) {
+        Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
+        Some(Err(why)) => {
+            return report.odd(&format!(
+                "the members take clients over TLS only, and cannot be asked: {why}"
+            ));
+        }
+        None => members::standalone_release(config).into_iter().collect(),
+    };
+    if let Some(oldest) = releases.iter().min() {
+        settings::check(report, config, oldest);
+    }
 }
 
 /// Returns the outputs beside the console in a configuration of Java's log.
@@ -283,6 +301,26 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
                  vote, and they send it all data.";
     }
     report.bad(EXIT_UNEXPECTED_ERROR, &text);
+}
+
+/// Checks that snapshots and logs are where a start expects them. `trusts_logs` is
+/// `snapshot.trust.empty`.
+fn check_layout(report: &mut Report, places: &Directories, trusts_logs: bool) {
+    if let Err(error) = check_places(&RealDisk::shared(), places) {
+        return report.bad(EXIT_UNEXPECTED_ERROR, &error.to_string());
+    }
+    let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
+    let has_logs = list(&places.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
+    let has_snapshots =
+        list(&places.snapshots()).iter().any(|file| names::is_plain_snapshot(&file.name));
+    if has_logs && !has_snapshots && !trusts_logs {
+        report.bad(
+            EXIT_UNEXPECTED_ERROR,
+            "set snapshot.trust.empty=true if this directory is from ZooKeeper 3.4: it has \
+             transaction logs but no snapshot. From any later version, a snapshot was lost: \
+             restore it",
+        );
+    }
 }
 
 fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
-//! Sends four-letter words: `oxkeeper 4lw`, `oxkeeper status`, and Java's FourLetterWordMain.
+//! Sends four-letter words: `oxkeeper 4lw`, Java's FourLetterWordMain, and the questions of other
+//! subcommands.
 
 use crate::security;
-use oxkeeper_cli::health::{self, Finding, Health};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
 use std::io::ErrorKind;
@@ -42,8 +42,7 @@ pub fn address(text: &str) -> Result<(String, u16), Failure> {
 /// # Errors
 /// The server does not answer in time. The message has the remedy.
 pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<String, Failure> {
-    let shown =
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let shown = joined(host, port);
     let security = Security::of_process();
     let reason = match oxkeeper_driver::ask_host(&security, host, port, word, timeout) {
         // Java's TLS ports close plain connections without an answer.
@@ -65,6 +64,16 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
         },
     };
     Err(Failure::unexpected(reason))
+}
+
+/// Returns the answer to a command, unless the server is unreachable or its whitelist refuses it.
+pub fn ask_if_allowed(host: &str, port: u16, word: &str, timeout: Duration) -> Option<String> {
+    ask(host, port, word, timeout).ok().filter(|text| !text.contains("is not executed because"))
+}
+
+/// Returns `host:port`, with an IPv6 address in brackets.
+pub fn joined(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Runs Java's FourLetterWordMain: `<host> <port> <word> [secure]`. `flags` are those of the JVM,
@@ -95,86 +104,6 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Returns the servers of arguments that may be connection strings: `zk1:2181,zk2:2181/chroot`.
-fn listed(arguments: &[String]) -> Vec<&str> {
-    arguments
-        .iter()
-        .flat_map(|list| {
-            list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')
-        })
-        .collect()
-}
-
-/// Prints one line for each server with its role and state, and below them what is wrong. The exit
-/// code is 1 if one does not serve reads and writes.
-pub fn status(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
-    let servers = listed(arguments);
-    let addresses = servers
-        .iter()
-        .map(|server| Ok((*server, address(server)?)))
-        .collect::<Result<Vec<_>, Failure>>()?;
-    let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
-    let mut code = 0;
-    let mut findings: Vec<(&str, Finding)> = Vec::new();
-    let mut ports: Vec<(&str, String)> = Vec::new();
-    for (server, (host, port)) in addresses {
-        let answer = ask(&host, port, "srvr", timeout);
-        // Java's servers do not know this word. One that does not serve does not tell its version.
-        let health = match &answer {
-            Ok(text) if text.contains("-oxkeeper") || text.contains("not currently serving") => {
-                ask(&host, port, "hlth", timeout).ok().and_then(|text| Health::read(&text))
-            }
-            _ => None,
-        };
-        if let Some(health) = health {
-            code = if health.serves_all { code } else { 1 };
-            ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
-            findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
-        }
-        match answer {
-            Ok(answer) if value(&answer, "Mode").is_some() => {
-                let field = |name: &str| value(&answer, name).unwrap_or("?").to_owned();
-                let version = field("Zookeeper version");
-                say!(
-                    "{server:width$}  {:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} \
-                     ms (min/avg/max)  {}",
-                    field("Mode"),
-                    field("Connections"),
-                    field("Node count"),
-                    field("Zxid"),
-                    health::latencies(&field("Latency min/avg/max")),
-                    version.split(',').next().unwrap_or_default()
-                );
-            }
-            Ok(answer) => {
-                say!(
-                    "{server:width$}  not serving: {}",
-                    answer.lines().next().unwrap_or("it closed the connection without an answer")
-                );
-                code = 1;
-            }
-            Err(failure) => {
-                say!("{server:width$}  down  ({failure})");
-                code = 1;
-            }
-        }
-    }
-    match &ports[..] {
-        [(_, line), others @ ..]
-            if ports.len() == servers.len() && others.iter().all(|(_, other)| other == line) =>
-        {
-            say!("ports: {line}")
-        }
-        _ => ports.iter().for_each(|(server, line)| say!("ports of {server}: {line}")),
-    }
-    for (finding, text) in
-        health::lines(findings.iter().map(|(server, finding)| (*server, finding)))
-    {
-        say!("{}: {text}", finding.severity);
-    }
-    Ok(code)
-}
-
 /// Returns the value of a line `name: value`.
 pub fn value<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
     answer.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
@@ -183,16 +112,6 @@ pub fn value<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn servers_are_listed_alone_and_in_connection_strings() {
-        let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
-        assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
-        assert!(
-            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| address(server).is_err()),
-            "a comma too many is told"
-        );
-    }
 
     #[test]
     fn addresses_are_read() {

@@ -54,7 +54,7 @@ pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
-    words::status(&texts(matches, "server"), wait(matches))
+    crate::status::run(&texts(matches, "server"), wait(matches))
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {

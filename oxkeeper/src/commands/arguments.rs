@@ -99,7 +99,9 @@ pub(super) fn status(command: Command) -> Command {
         .arg(timeout())
         .after_help(format!(
             "Below them stands what is wrong, since when, and what to do, as far as Oxkeeper \
-             servers say. The exit code is 1 if any of them does not serve reads and writes.\n\n{}",
+             servers say. The exit code is 1 if any of them does not serve reads and writes, or on \
+             a split brain: one of them lists another as a member, and that one has a different \
+             leader or runs standalone.\n\n{}",
             security::HELP
         ))
 }
@@ -451,7 +453,8 @@ pub(super) fn preflight(command: Command) -> Command {
             "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for \
              versions, roles and configuration. The exit code is that of a start with this \
              configuration, or 1 if it would miss what only the scripts read (java.env), or if \
-             the ensemble speaks against stopping this member now.",
+             the ensemble speaks against stopping this member now or needs \
+             oxkeeper.compatibleWith.",
         )
 }
 

@@ -1,0 +1,80 @@
+//! The release of a running ZooKeeper server, and what is known against migrating from it.
+
+use oxkeeper_config::ZooKeeperVersion;
+use std::fmt;
+
+/// Major, minor and patch number. Older releases compare as less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Release(pub u32, pub u32, pub u32);
+
+impl Release {
+    /// Parses a version such as `3.4.14` or a vendor's `3.5.5.7.1.6.0`. `None` for Oxkeeper's.
+    pub fn of_zookeeper(version: &str) -> Option<Self> {
+        if version.contains("-oxkeeper") {
+            return None;
+        }
+        let mut numbers = version.split(|it: char| !it.is_ascii_digit()).map(|it| it.parse().ok());
+        Some(Self(numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or(0)))
+    }
+
+    /// Returns the value of `oxkeeper.compatibleWith` for this release, if there is one.
+    pub fn line(self) -> Option<ZooKeeperVersion> {
+        ZooKeeperVersion::of_release(&self.to_string())
+    }
+
+    /// Whether its quorum protocol predates the one that Oxkeeper speaks.
+    pub fn is_too_old(self) -> bool {
+        self < Self(3, 4, 0)
+    }
+
+    /// Returns a warning that continues the sentence "server.1 runs 3.9.3, ".
+    pub fn caveat(self) -> Option<&'static str> {
+        match self {
+            Self(3, 9, 3) => Some(
+                "which may drop committed transactions if it leads after it has caught up \
+                 (ZOOKEEPER-4925): replace or upgrade it first, and restart it before the leader \
+                 is stopped",
+            ),
+            Self(3, 4, ..6) => Some(
+                "but 3.4.6 is the oldest tested release: try an observer and a test ensemble first",
+            ),
+            Self(3, 5, ..5) => Some("an alpha or beta release: upgrade it to 3.5.5 or later first"),
+            _ if self.line().is_none() => Some("but migration is tested with 3.4 to 3.9 only"),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{}.{}", self.0, self.1, self.2)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Release;
+
+    #[test]
+    fn versions_are_parsed() {
+        for (version, expected) in [
+            ("3.4.14", Some(Release(3, 4, 14))),
+            ("3.5.5.7.1.6.0", Some(Release(3, 5, 5))),
+            ("3.9.3-2", Some(Release(3, 9, 3))),
+            ("3.6", Some(Release(3, 6, 0))),
+            ("3.9.6-oxkeeper-0.3.0", None),
+            ("v24.3", None),
+            ("", None),
+        ] {
+            assert_eq!(Release::of_zookeeper(version), expected, "{version}");
+        }
+    }
+
+    #[test]
+    fn only_untested_and_faulty_releases_have_a_caveat() {
+        let has_caveat = |version| Release::of_zookeeper(version).unwrap().caveat().is_some();
+        assert_eq!(["3.4.5", "3.5.4", "3.9.3", "3.10.0"].map(has_caveat), [true; 4]);
+        let sound = ["3.4.6", "3.5.5", "3.6.0", "3.7.2", "3.8.3", "3.9.2", "3.9.30", "3.9.4"];
+        assert_eq!(sound.map(has_caveat), [false; 8]);
+    }
+}

@@ -1,0 +1,189 @@
+//! The settings that a configuration needs because an older ZooKeeper runs with it:
+//! `oxkeeper.compatibleWith`, and those that keep a default which has changed since that release.
+
+use super::Report;
+use super::release::Release;
+use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
+use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
+use std::ops::Range;
+
+/// The oldest line that can do without `oxkeeper.compatibleWith`.
+const UNRESTRICTED: ZooKeeperVersion = ZooKeeperVersion::V3_8;
+
+/// A default that differs between some releases and Oxkeeper.
+struct ChangedDefault {
+    releases: Range<Release>,
+    /// The line of zoo.cfg that keeps the old behaviour.
+    line: &'static str,
+    /// Continues "ZooKeeper 3.4.6 ".
+    reason: &'static str,
+    /// Whether the configuration makes the line unnecessary.
+    is_settled: fn(&ServerConfig) -> bool,
+}
+
+const CHANGED_DEFAULTS: &[ChangedDefault] = &[
+    ChangedDefault {
+        releases: Release(3, 8, 0)..Release(3, 8, 4),
+        line: "oxkeeper.compatibleWith=3.8",
+        reason: "may misread a multi that contains create2, which few clients send",
+        is_settled: |config| config.compatible_with.is_some_and(|set| set <= UNRESTRICTED),
+    },
+    ChangedDefault {
+        releases: Release(3, 4, 0)..Release(3, 4, 10),
+        line: "4lw.commands.whitelist=*",
+        reason: "answers all four-letter commands, and Oxkeeper only srvr and hlth. Monitoring \
+                 usually needs ruok, stat and mntr",
+        is_settled: |config| is_set(config, "4lw.commands.whitelist"),
+    },
+    ChangedDefault {
+        releases: Release(3, 4, 10)..Release(3, 5, 0),
+        line: "4lw.commands.whitelist=conf,cons,crst,dump,envi,gtmk,isro,mntr,ruok,srst,srvr,stat,\
+               stmk,wchs",
+        reason: "answers these four-letter commands by default, and Oxkeeper only srvr and hlth",
+        is_settled: |config| is_set(config, "4lw.commands.whitelist"),
+    },
+    ChangedDefault {
+        releases: Release(3, 4, 0)..Release(3, 5, 0),
+        line: "admin.enableServer=false",
+        reason: "has no AdminServer, and Oxkeeper opens one on port 8080, which Ambari, Spark or \
+                 HBase REST may need. To use it, set admin.serverPort instead",
+        is_settled: |config| {
+            is_set(config, "admin.enableServer") || is_set(config, "admin.serverPort")
+        },
+    },
+    ChangedDefault {
+        releases: Release(3, 5, 0)..Release(3, 9, 0),
+        line: "admin.snapshot.enabled=false",
+        reason: "has no AdminServer command that downloads all data, and Oxkeeper has",
+        is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.snapshot.enabled"),
+    },
+    ChangedDefault {
+        releases: Release(3, 5, 0)..Release(3, 9, 0),
+        line: "admin.restore.enabled=false",
+        reason: "has no AdminServer command that replaces all data, and Oxkeeper has",
+        is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
+    },
+];
+
+/// Reports what this configuration needs beside, or in place of, this release.
+pub fn check(report: &mut Report, config: &ServerConfig, release: &Release) {
+    match missing_option(config, *release) {
+        Some(text) if config.ensemble.is_some() => report.bad(EXIT_UNEXPECTED_ERROR, &text),
+        // Nothing has to follow a standalone server, so only a rollback depends on the option.
+        Some(text) => report.odd(&text),
+        None => {}
+    }
+    warnings(config, *release).iter().for_each(|text| report.odd(text));
+}
+
+fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
+    let needed = release.line().filter(|line| *line < UNRESTRICTED)?;
+    config.compatible_with.is_none_or(|set| set > needed).then(|| {
+        format!(
+            "set oxkeeper.compatibleWith={needed}: otherwise Oxkeeper writes transactions and \
+             files that ZooKeeper {release} cannot read"
+        )
+    })
+}
+
+fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
+    let changed = CHANGED_DEFAULTS
+        .iter()
+        .filter(|it| it.releases.contains(&release) && !(it.is_settled)(config))
+        .map(|it| format!("set {}: ZooKeeper {release} {}", it.line, it.reason));
+    let ignored = options_in_use(config).filter(|(_, since)| release < *since).map(|(name, since)| {
+        format!(
+            "remove {name}: ZooKeeper ignores it before {since} unless your vendor has added it, \
+             so it would take effect on this member only"
+        )
+    });
+    changed.chain(ignored).collect()
+}
+
+/// Returns the active options that all members must support, each with its first release.
+fn options_in_use(config: &ServerConfig) -> impl Iterator<Item = (&'static str, Release)> {
+    let options = config.ensemble.iter().map(|ensemble| &ensemble.options).flat_map(|member| {
+        [
+            (member.logins.learner_requires, "quorum.auth.learnerRequireSasl", Release(3, 4, 10)),
+            (member.logins.server_requires, "quorum.auth.serverRequireSasl", Release(3, 4, 10)),
+            (member.local_sessions_enabled, "localSessionsEnabled", Release(3, 5, 0)),
+            (member.tls.dials, "sslQuorum", Release(3, 5, 5)),
+            (member.observer_master_port.is_some(), "observerMasterPort", Release(3, 6, 0)),
+        ]
+    });
+    options.filter(|(is_active, ..)| *is_active).map(|(_, name, since)| (name, since))
+}
+
+/// Whether the operator has chosen a value, in zoo.cfg or with `-D`.
+fn is_set(config: &ServerConfig, option: &str) -> bool {
+    config.raw.0.contains_key(&format!("zookeeper.{option}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_config::args::Request;
+
+    fn load(lines: &str) -> ServerConfig {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let text = format!(
+            "dataDir={}\nclientPort=2181\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n\
+             server.1=a:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n{lines}\n",
+            directory.path().display()
+        );
+        std::fs::write(&file, text).unwrap();
+        oxkeeper_config::load(&Request::of_file(&file, |_| None)).unwrap().config
+    }
+
+    fn heading(text: &str) -> &str {
+        text.split_once(": ").unwrap().0
+    }
+
+    #[test]
+    fn the_option_must_name_the_release_or_an_older_one() {
+        for (lines, release, expected) in [
+            ("", Release(3, 4, 6), Some("set oxkeeper.compatibleWith=3.4")),
+            ("", Release(3, 7, 2), Some("set oxkeeper.compatibleWith=3.7")),
+            ("", Release(3, 8, 0), None),
+            ("", Release(3, 10, 0), None),
+            (
+                "oxkeeper.compatibleWith=3.6",
+                Release(3, 5, 9),
+                Some("set oxkeeper.compatibleWith=3.5"),
+            ),
+            ("oxkeeper.compatibleWith=3.5", Release(3, 5, 9), None),
+            ("oxkeeper.compatibleWith=3.4", Release(3, 5, 9), None),
+        ] {
+            let missing = missing_option(&load(lines), release);
+            assert_eq!(missing.as_deref().map(heading), expected, "{lines} for {release}");
+        }
+    }
+
+    #[test]
+    fn following_the_advice_settles_it() {
+        for (release, count) in [
+            (Release(3, 4, 6), 2),
+            (Release(3, 4, 14), 2),
+            (Release(3, 5, 10), 2),
+            (Release(3, 8, 0), 3),
+            (Release(3, 8, 4), 2),
+            (Release(3, 9, 0), 0),
+        ] {
+            let advice = warnings(&load(""), release);
+            assert_eq!(advice.len(), count, "{advice:?}");
+            let lines: Vec<&str> =
+                advice.iter().map(|text| heading(text).strip_prefix("set ").unwrap()).collect();
+            assert_eq!(warnings(&load(&lines.join("\n")), release), [""; 0], "{release}");
+        }
+    }
+
+    #[test]
+    fn an_option_that_the_release_ignores_is_named() {
+        let config =
+            load("admin.enableServer=false\n4lw.commands.whitelist=*\nobserverMasterPort=2191");
+        assert_eq!(heading(&warnings(&config, Release(3, 5, 10))[0]), "remove observerMasterPort");
+        assert_eq!(warnings(&config, Release(3, 6, 0)), [""; 0]);
+    }
+}

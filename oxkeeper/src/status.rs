@@ -1,0 +1,196 @@
+//! `oxkeeper status`: the role and health of each server. [`view`] finds out what a server knows of
+//! its ensemble, and [`split_brain`] compares these views.
+
+mod split_brain;
+mod view;
+
+use crate::words::{address, ask, value};
+use oxkeeper_cli::health::{self, Finding, Health};
+use oxkeeper_datadir::Failure;
+use split_brain::Conflict;
+use std::time::Duration;
+use view::View;
+
+/// How often the servers are asked again before a conflict is reported, and the pause before each
+/// time. A ZooKeeper leader notices within half a tick, 1 s by default, that its followers have
+/// closed their connections.
+const CONFIRMATIONS: usize = 2;
+const CONFIRMATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// What one server answers.
+struct Answers {
+    srvr: Result<String, Failure>,
+    hlth: Option<String>,
+}
+
+impl Answers {
+    fn ask(host: &str, port: u16, timeout: Duration) -> Self {
+        let srvr = ask(host, port, "srvr", timeout);
+        // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
+        let may_be_oxkeeper = srvr
+            .as_ref()
+            .is_ok_and(|text| text.contains("-oxkeeper") || text.contains("not currently serving"));
+        let hlth = may_be_oxkeeper.then(|| ask(host, port, "hlth", timeout).ok()).flatten();
+        Self { srvr, hlth }
+    }
+}
+
+/// Returns the servers of arguments that may be connection strings: `zk1:2181,zk2:2181/chroot`.
+fn listed(arguments: &[String]) -> Vec<&str> {
+    arguments
+        .iter()
+        .flat_map(|list| {
+            list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')
+        })
+        .collect()
+}
+
+/// Prints one line for each server with its role and state, and below them what is wrong. The exit
+/// code is 1 if one does not serve reads and writes, or if they form a split brain.
+pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
+    let servers = listed(arguments);
+    let addresses = servers
+        .iter()
+        .map(|server| Ok((*server, address(server)?)))
+        .collect::<Result<Vec<_>, Failure>>()?;
+    let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
+    let mut code = 0;
+    let mut findings: Vec<(&str, Finding)> = Vec::new();
+    let mut ports: Vec<(&str, String)> = Vec::new();
+    let mut serving = Vec::new();
+    for (server, (host, port)) in addresses {
+        let Answers { srvr: answer, hlth } = Answers::ask(&host, port, timeout);
+        serving.extend(
+            answer.as_ref().ok().and_then(|srvr| View::new(&host, port, srvr, hlth.as_deref())),
+        );
+        if let Some(health) = hlth.as_deref().and_then(Health::read) {
+            code = if health.serves_all { code } else { 1 };
+            ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
+            findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
+        }
+        match answer {
+            Ok(answer) if value(&answer, "Mode").is_some() => {
+                let field = |name: &str| value(&answer, name).unwrap_or("?").to_owned();
+                let version = field("Zookeeper version");
+                say!(
+                    "{server:width$}  {:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} \
+                     ms (min/avg/max)  {}",
+                    field("Mode"),
+                    field("Connections"),
+                    field("Node count"),
+                    field("Zxid"),
+                    health::latencies(&field("Latency min/avg/max")),
+                    version.split(',').next().unwrap_or_default()
+                );
+            }
+            Ok(answer) => {
+                say!(
+                    "{server:width$}  not serving: {}",
+                    answer.lines().next().unwrap_or("it closed the connection without an answer")
+                );
+                code = 1;
+            }
+            Err(failure) => {
+                say!("{server:width$}  down  ({failure})");
+                code = 1;
+            }
+        }
+    }
+    match &ports[..] {
+        [(_, line), others @ ..]
+            if ports.len() == servers.len() && others.iter().all(|(_, other)| other == line) =>
+        {
+            say!("ports: {line}")
+        }
+        _ => ports.iter().for_each(|(server, line)| say!("ports of {server}: {line}")),
+    }
+    for (finding, text) in
+        health::lines(findings.iter().map(|(server, finding)| (*server, finding)))
+    {
+        say!("{}: {text}", finding.severity);
+    }
+    for conflict in lasting_conflicts(serving, timeout) {
+        say!("critical: split brain: {conflict}");
+        code = 1;
+    }
+    Ok(code)
+}
+
+/// Returns the conflicts that persist. The servers answer one after the other, so around an
+/// election a single round can show both the old leader and the new one.
+fn lasting_conflicts(mut views: Vec<View>, timeout: Duration) -> Vec<Conflict> {
+    let mut conflicts = find_conflicts(&mut views, timeout);
+    for _ in 0..CONFIRMATIONS {
+        if conflicts.is_empty() {
+            break;
+        }
+        std::thread::sleep(CONFIRMATION_PAUSE);
+        let ask_again = |View { host, port, .. }: &View| {
+            let Answers { srvr, hlth } = Answers::ask(host, *port, timeout);
+            View::new(host, *port, &srvr.ok()?, hlth.as_deref())
+        };
+        views = views.iter().filter_map(ask_again).collect();
+        let current = find_conflicts(&mut views, timeout);
+        conflicts.retain(|conflict| current.contains(conflict));
+    }
+    conflicts
+}
+
+fn find_conflicts(views: &mut [View], timeout: Duration) -> Vec<Conflict> {
+    // Monitoring runs `status` often, so a healthy ensemble is not asked for more.
+    if split_brain::is_suspected(views) {
+        views.iter_mut().for_each(|view| view.ask_for_members(timeout));
+    }
+    split_brain::conflicts(views, &view::resolve)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+
+    #[test]
+    fn servers_are_listed_alone_and_in_connection_strings() {
+        let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
+        assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
+        assert!(
+            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| address(server).is_err()),
+            "a comma too many is told"
+        );
+    }
+
+    /// Serves `srvr` and `hlth` as member `id` of two. It leads in the first `rounds` rounds of
+    /// questions, and then follows the other one.
+    fn member(listener: TcpListener, id: usize, ports: [u16; 2], rounds: usize) {
+        let line = |sid: usize| {
+            let client = format!("127.0.0.1:{}", ports[sid - 1]);
+            json!({"sid": sid, "is_self": sid == id, "address": client, "client": client})
+        };
+        for (index, stream) in listener.incoming().enumerate() {
+            let (mut stream, mut word) = (stream.unwrap(), [0; 4]);
+            stream.read_exact(&mut word).unwrap();
+            let (mode, leader) =
+                if index / 2 < rounds { ("leader", id) } else { ("follower", 3 - id) };
+            let answer = match &word {
+                b"srvr" => format!("Zookeeper version: 3.9.6-oxkeeper\nMode: {mode}\n"),
+                _ => json!({"leader": leader, "members": [line(1), line(2)]}).to_string(),
+            };
+            stream.write_all(answer.as_bytes()).unwrap();
+        }
+    }
+
+    #[test]
+    fn two_leaders_fail_only_if_they_last() {
+        for (rounds, code) in [(1, 0), (usize::MAX, 1)] {
+            let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+            let ports = listeners.each_ref().map(|it| it.local_addr().unwrap().port());
+            let [old, new] = listeners;
+            std::thread::spawn(move || member(old, 1, ports, rounds));
+            std::thread::spawn(move || member(new, 2, ports, usize::MAX));
+            let servers = ports.map(|port| format!("127.0.0.1:{port}"));
+            assert_eq!(run(&servers, Duration::from_secs(60)).ok(), Some(code));
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What one serving server knows of its ensemble. Oxkeeper tells all of it in `hlth`. ZooKeeper
+//! tells its members and its id only if asked further, and a follower never tells its leader.
+
+use crate::members::survey;
+use crate::words;
+use oxkeeper_driver::Security;
+use oxkeeper_zab::Member;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket};
+use std::time::Duration;
+
+/// The role of a server, as far as a split brain is concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Standalone,
+    Leader,
+    /// A follower or an observer, with the id of its leader if it tells it.
+    Learner(Option<i64>),
+}
+
+/// A `server.N` line.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    pub host: String,
+    pub quorum_port: u16,
+    /// The client address, if the line has one.
+    pub client: Option<(String, u16)>,
+    /// Whether the server that has this line is in contact with the member.
+    pub is_up: bool,
+}
+
+/// One serving server.
+#[derive(Clone, Debug)]
+pub struct View {
+    /// Where it was asked.
+    pub host: String,
+    pub port: u16,
+    pub role: Role,
+    /// Whether its zxid has an epoch, which only an ensemble's transactions usually have.
+    pub has_epoch: bool,
+    /// Its server id, if it tells it.
+    pub id: Option<i64>,
+    /// Its members by id; empty if it does not tell them.
+    pub members: BTreeMap<i64, Listed>,
+}
+
+impl View {
+    /// Reads the answers to `srvr` and `hlth`. `None` if the server has no leader, since it then
+    /// acknowledges no write.
+    pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
+        let health: Value = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let listed = || health["members"].as_array().into_iter().flatten();
+        let leader = health["leader"].as_i64();
+        let role = match words::value(srvr, "Mode")? {
+            "standalone" => Role::Standalone,
+            "leader" => Role::Leader,
+            "follower" => Role::Learner(leader),
+            // An observer names the follower that feeds it, if `observerMasterPort` is set.
+            "observer" => Role::Learner(None),
+            _ => return None,
+        };
+        let zxid = words::value(srvr, "Zxid").and_then(|zxid| zxid.strip_prefix("0x"));
+        let zxid = zxid.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+        Some(Self {
+            host: host.to_owned(),
+            port,
+            role,
+            has_epoch: zxid.is_some_and(|zxid| zxid >> 32 > 0),
+            id: listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64()),
+            members: listed().filter_map(listed_in_health).collect(),
+        })
+    }
+
+    /// Asks a ZooKeeper member for its id and its members.
+    pub fn ask_for_members(&mut self, timeout: Duration) {
+        if self.role == Role::Standalone || !self.members.is_empty() {
+            return;
+        }
+        let (conf, config) = survey::configuration(&self.host, self.port, timeout);
+        self.id = conf.get("serverId").and_then(|id| id.parse().ok());
+        let members = config.iter().flat_map(|config| &config.members);
+        self.members =
+            members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect();
+    }
+
+    /// Returns the address for messages.
+    pub fn name(&self) -> String {
+        words::joined(&self.host, self.port)
+    }
+}
+
+fn listed_in_health(member: &Value) -> Option<(i64, Listed)> {
+    let address = |key: &str| words::address(member[key].as_str()?).ok();
+    let (host, quorum_port) = address("address")?;
+    let client = address("client").filter(|_| is_plain());
+    let is_up = member["state"] == "up";
+    Some((member["sid"].as_i64()?, Listed { host, quorum_port, client, is_up }))
+}
+
+fn listed_in_config(member: &Member) -> Option<Listed> {
+    let address = member.addresses.first()?;
+    let client = member.client.as_ref().filter(|_| is_plain());
+    Some(Listed {
+        host: address.host.clone(),
+        quorum_port: address.quorum_port,
+        client: client.map(|client| (client.host.clone(), client.port)),
+        is_up: false,
+    })
+}
+
+/// Whether servers are asked on the plain client ports, which are those in `server.N` lines.
+fn is_plain() -> bool {
+    !Security::of_process().has_tls()
+}
+
+/// Returns the addresses of a host. A network address of this machine also counts as 127.0.0.1, so
+/// that a server which is asked as `localhost` is recognised under its name.
+pub fn resolve(host: &str) -> Vec<IpAddr> {
+    let found = (host, 0).to_socket_addrs().into_iter().flatten();
+    let mut addresses: Vec<IpAddr> = found.map(|address| address.ip().to_canonical()).collect();
+    if addresses.iter().any(|ip| !ip.is_loopback() && !ip.is_unspecified() && is_local(*ip)) {
+        addresses.push(Ipv4Addr::LOCALHOST.into());
+    }
+    addresses
+}
+
+/// Whether the route to an address starts at that address. Connecting a UDP socket sends nothing.
+fn is_local(ip: IpAddr) -> bool {
+    UdpSocket::bind((if ip.is_ipv4() { "0.0.0.0" } else { "::" }, 0))
+        .and_then(|socket| socket.connect((ip, 9)).and_then(|()| socket.local_addr()))
+        .is_ok_and(|source| source.ip() == ip)
+}
