@@ -20,6 +20,7 @@ pub mod directory;
 pub mod ensemble;
 pub mod faults;
 pub mod four_letter;
+pub mod guide;
 pub mod http;
 pub mod kdc;
 pub mod load;

@@ -1,12 +1,16 @@
 //! HBase with Kerberos on HDFS with two name nodes, as such clusters are configured: ZooKeeper's
 //! clients log in with Kerberos over TLS, and its members do so among themselves. Certificates are
-//! renewed, and the leader and the active name node killed, while HBase works.
+//! renewed, and the leader and the active name node killed, while HBase works. Another test follows
+//! `docs/migrate.md` from ZooKeeper 3.5 to Oxkeeper and back under the same cluster.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours, tree_of};
-use oxkeeper_compat_tests::subject::{copy_directory, free_port};
+use oxkeeper_compat_tests::guide::{MIGRATE, ROLL_BACK, Site};
+use oxkeeper_compat_tests::subject::{OldRelease, Subject, copy_directory, four_letter, free_port};
 use oxkeeper_testkit::Wait;
 
 use super::cluster::{Cluster, Settings, settings};
@@ -29,10 +33,10 @@ const NAME_NODES: [&str; 2] = ["nn1", "nn2"];
 /// The znodes of the name nodes' election.
 const ELECTION: &str = "/hadoop-ha";
 
-/// Starts three members that take clients over TLS and Kerberos, and write all of each principal's
+/// Configures three members that take clients over TLS and Kerberos, and write all of each principal's
 /// name but the first part in ACLs, as guides for HBase say.
-fn start_ensemble() -> (Ensemble, Secrets) {
-    let plan = Plan::new(&[ours(); 3], &[])
+fn prepare_ensemble(subject: Subject) -> (Ensemble, Secrets) {
+    let plan = Plan::new(&[subject; 3], &[])
         .tick_ms(2000)
         .line("secureClientPort", &SECURE_PORT.to_string())
         .line("serverCnxnFactory", "org.apache.zookeeper.server.NettyServerCnxnFactory")
@@ -67,7 +71,6 @@ fn start_ensemble() -> (Ensemble, Secrets) {
             + &login(&secrets, "Server", "zookeeper");
         fs::write(&jaas, text).expect("a JAAS file");
     }
-    ensemble.start_all();
     (ensemble, secrets)
 }
 
@@ -287,7 +290,8 @@ fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
 #[test]
 #[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
 fn secure_hbase_survives_new_certificates_and_lost_servers() {
-    let (mut ensemble, secrets) = start_ensemble();
+    let (mut ensemble, secrets) = prepare_ensemble(ours());
+    ensemble.start_all();
     let mut cluster = start_cluster(&ensemble, &secrets);
     let mut killed = None;
     let wishes = ["renew-certificates", "kill-leader", "kill-name-node"];
@@ -317,4 +321,53 @@ fn secure_hbase_survives_new_certificates_and_lost_servers() {
     );
     assert!(tree[ELECTION].is_empty(), "{ELECTION} is open");
     ensemble.assert_same_everywhere();
+}
+
+/// Returns the ephemeral znodes on a server, each with the session that owns it.
+fn ephemerals(address: SocketAddr) -> BTreeSet<(String, String)> {
+    let dump = four_letter(address, b"dump").expect("an answer to dump");
+    let (_, list) = dump.split_once("Sessions with Ephemerals").expect("a list of ephemerals");
+    let (mut session, mut found) = ("", BTreeSet::new());
+    for line in list.lines().skip(1).take_while(|line| !line.starts_with("Connections dump")) {
+        match line.strip_prefix('\t') {
+            Some(path) => drop(found.insert((path.to_owned(), session.to_owned()))),
+            None => session = line,
+        }
+    }
+    found
+}
+
+#[test]
+#[ignore = "needs HBase and HDFS: cargo xtask real hbase-kerberos"]
+fn secure_hbase_keeps_rows_and_sessions_through_migration_and_rollback() {
+    let (ensemble, secrets) = prepare_ensemble(Subject::Old(OldRelease::V3_5_10));
+    let site = Site::start(&ensemble);
+    let mut cluster = start_cluster(&ensemble, &secrets);
+    let mut before = BTreeSet::new();
+    cluster.converse("MigrationLoad", &["migrate", "roll-back"], |_, wish| {
+        if before.is_empty() {
+            before = ephemerals(ensemble.address(0));
+            for owned in ["/hbase/master", "/hbase/rs/", "/hadoop-ha/"] {
+                assert!(before.iter().any(|(path, _)| path.starts_with(owned)), "{before:?}");
+            }
+        }
+        let (section, version) = match wish {
+            "migrate" => (MIGRATE, "oxkeeper"),
+            "roll-back" => (ROLL_BACK, "3.5.10"),
+            other => panic!("the client asks for {other:?}"),
+        };
+        site.on_each_member(section, || {});
+        site.assert_versions(version);
+        for address in ensemble.addresses() {
+            assert_eq!(ephemerals(address), before, "on {address} after {wish}");
+        }
+    });
+    // The standby's controller has a session without an ephemeral znode.
+    for process in ["master", "regionserver", "nn1-controller", "nn2-controller"] {
+        let log = cluster.log(process);
+        assert!(log.contains("Session establishment complete"), "{process} logs no connections");
+        let is_expiry =
+            |line: &&str| line.contains("has expired") || line.contains("Session expired");
+        assert_eq!(log.lines().find(is_expiry), None, "{process} has lost a session");
+    }
 }

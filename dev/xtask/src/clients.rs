@@ -75,6 +75,9 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
     };
     prerequisites::install(&[&JAVA, &KDC, &KILL, &TLS_TOOLS])?;
     fetch_jars(name, name, &[])?;
+    if *name == "hbase-kerberos" {
+        prerequisites::fetch_old_release("3.5.10")?;
+    }
     oxkeeper()?;
     let mut run = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     let words = [
@@ -86,6 +89,7 @@ pub fn real(arguments: &[String]) -> Result<(), String> {
         "--",
         "--ignored",
         "--nocapture",
+        "--test-threads=1",
         test,
     ];
     execute(run.args(words).current_dir(workspace()))

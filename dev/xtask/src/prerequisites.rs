@@ -194,6 +194,7 @@ pub static KAFKA: Need = Need {
 pub static HBASE: Need = Need {
     builds_on: &[&JAVA],
     fetch: || {
+        fetch_old_release("3.5.10")?;
         clients::fetch_jars("hbase", "hbase", &[])?;
         clients::fetch_jars("hbase-kerberos", "hbase-kerberos", &[])
     },

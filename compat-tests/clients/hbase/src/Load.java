@@ -74,6 +74,10 @@ public class Load {
     }
 
     static void scan(Connection connection, TableName name) throws Exception {
+        scan(connection, name, ROWS);
+    }
+
+    static void scan(Connection connection, TableName name, int rows) throws Exception {
         int number = 0;
         try (Table table = connection.getTable(name);
              ResultScanner results = table.getScanner(new Scan().addFamily(FAMILY).setCaching(5000))) {
@@ -84,8 +88,8 @@ public class Load {
                 number++;
             }
         }
-        if (number != ROWS) {
-            throw new AssertionError(number + " rows in place of " + ROWS);
+        if (number != rows) {
+            throw new AssertionError(number + " rows in place of " + rows);
         }
         System.out.println("scanned " + number + " rows");
     }

@@ -92,6 +92,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("members", &[&JAVA], &[Sequential, DebugServer]),
     ("memory", &[&JAVA], &[]),
     ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
+    ("migration", &[&JAVA_3_4, &KAZOO], &[Patient]),
     ("mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
     ("on_call", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
     ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),

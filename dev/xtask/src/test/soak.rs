@@ -116,6 +116,7 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
         }
         steps.push(match file.as_str() {
             "hbase" => step.needs(&[&HBASE]),
+            "migration" => step.needs(&[&OLD_JAVA]),
             "kafka" => step.needs(&[&KAFKA]),
             "packages" => {
                 REBUILDING.iter().fold(step, |step, (_, word)| step.args(&["--skip", word]))

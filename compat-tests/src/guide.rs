@@ -1,0 +1,179 @@
+//! Follows `docs/migrate.md` as an operator does: runs the `sh` blocks of its sections, unchanged,
+//! on the members of an ensemble. The servers are daemons of `zkServer.sh`, so [`Ensemble`] only
+//! writes their configurations.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::ensemble::Ensemble;
+use crate::subject::{
+    Subject, TemporaryDirectory, class_path, four_letter, oxkeeper_program, workspace,
+};
+use crate::tools::{Outcome, run};
+
+/// Headings of the guide.
+pub const PREPARE: &str = "Prepare";
+pub const TRY_AN_OBSERVER: &str = "Try an observer";
+pub const MIGRATE: &str = "Migrate a member";
+pub const ROLL_BACK: &str = "Roll back a member";
+pub const FINISH: &str = "Finish";
+
+/// Time limit of one block, as an argument of `timeout`. The guide's loops have none.
+const BLOCK_LIMIT: &str = "300s";
+
+/// Returns the fenced blocks of one language in a section of the guide.
+pub fn blocks(section: &str, language: &str) -> Vec<String> {
+    let page = fs::read_to_string(workspace().join("docs/migrate.md")).expect("the guide");
+    let (_, text) = page.split_once(&format!("\n## {section}\n")).expect("the section");
+    let fenced = text.split("\n## ").next().unwrap_or_default().split("```").skip(1).step_by(2);
+    let found: Vec<String> = fenced
+        .filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'))
+        .map(|block| block.lines().map(|line| format!("{}\n", line.trim_start())).collect())
+        .collect();
+    assert!(!found.is_empty(), "{section} has no block of {language}");
+    found
+}
+
+/// One machine: a directory with `zoo.cfg` and `data`. Dropping the value kills its server.
+pub struct Machine {
+    pub directory: PathBuf,
+    pub address: SocketAddr,
+}
+
+impl Machine {
+    fn srvr(&self) -> String {
+        four_letter(self.address, b"srvr").unwrap_or_default()
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if let Ok(id) = fs::read_to_string(self.directory.join("data/zookeeper_server.pid")) {
+            let _ = Command::new("kill").args(["-KILL", id.trim()]).status();
+        }
+    }
+}
+
+/// Members with ZooKeeper and Oxkeeper installed side by side.
+pub struct Site {
+    pub members: Vec<Machine>,
+    /// Holds the installations `old` and `new`.
+    directory: TemporaryDirectory,
+    /// ZooKeeper's release line.
+    pub version: &'static str,
+}
+
+impl Site {
+    /// Starts ZooKeeper on the members of a stopped ensemble, and waits until all serve.
+    pub fn start(ensemble: &Ensemble) -> Site {
+        let subject = ensemble.plan.voters[0];
+        let version = match subject {
+            Subject::Old(release) => release.line(),
+            Subject::Java39 => "3.9",
+            other => panic!("{other} has no installation"),
+        };
+        let directory = TemporaryDirectory::new();
+        install_zookeeper(&directory.path.join("old/bin"), subject);
+        install_oxkeeper(&directory.path.join("new/bin"));
+        let mut site = Site { members: Vec::new(), directory, version };
+        for server in ensemble.members.iter().map(|member| &member.server) {
+            let flags =
+                server.options.properties.iter().map(|(key, value)| format!("-D{key}={value}"));
+            let text = format!("SERVER_JVMFLAGS='{}'\n", flags.collect::<Vec<_>>().join(" "));
+            fs::write(server.directory.join("java.env"), text).expect("java.env");
+            site.members
+                .push(Machine { directory: server.directory.clone(), address: server.address() });
+        }
+        for member in &site.members {
+            site.follow(member, r#""$OLD/bin/zkServer.sh" start"#);
+        }
+        site.follow(&site.members[0], r#"until oxkeeper status "$ENSEMBLE"; do sleep 1; done"#);
+        site
+    }
+
+    /// Follows a section on each member, the leader last, and calls `between` after each.
+    pub fn on_each_member(&self, section: &str, mut between: impl FnMut()) {
+        let mut order: Vec<&Machine> = self.members.iter().collect();
+        order.sort_by_cached_key(|member| member.srvr().contains("Mode: leader"));
+        for member in order {
+            println!("  {section}: {}", member.address);
+            for block in blocks(section, "sh") {
+                self.follow(member, &block);
+            }
+            between();
+        }
+    }
+
+    /// Runs a block, which must succeed, and returns its output. If `preflight` demands settings,
+    /// they are added to zoo.cfg and the block is run once more, as the guide says.
+    pub fn follow(&self, machine: &Machine, block: &str) -> String {
+        let mut outcome = self.run(machine, block);
+        let demanded: String = (outcome.output.lines())
+            .filter_map(|line| line.strip_prefix("PROBLEM  set ")?.split([':', ' ']).next())
+            .map(|setting| format!("{setting}\n"))
+            .collect();
+        if !demanded.is_empty() {
+            print!("  preflight demands {demanded}");
+            let file = machine.directory.join("zoo.cfg");
+            let text = fs::read_to_string(&file).expect("zoo.cfg") + &demanded;
+            fs::write(file, text).expect("zoo.cfg");
+            outcome = self.run(machine, block);
+        }
+        let Outcome { code, output, errors } = outcome;
+        assert_eq!(code, Some(0), "on {}:\n{block}{output}{errors}", machine.address);
+        output
+    }
+
+    /// Runs a block with the variables that the guide has the operator set.
+    pub fn run(&self, machine: &Machine, block: &str) -> Outcome {
+        let addresses: Vec<String> = self.members.iter().map(|it| it.address.to_string()).collect();
+        let new = self.directory.path.join("new");
+        let path = format!("{}/bin:{}", new.display(), std::env::var("PATH").unwrap_or_default());
+        let mut command = Command::new("timeout");
+        command
+            .args([BLOCK_LIMIT, "bash", "-e", "-c", block])
+            .env("ZOOCFGDIR", &machine.directory)
+            .env("OLD", self.directory.path.join("old"))
+            .env("NEW", new)
+            .env("VERSION", self.version)
+            .env("ENSEMBLE", addresses.join(","))
+            .env("PATH", path)
+            .env("HOSTNAME", machine.address.ip().to_string())
+            .env("ZOO_LOG_DIR", machine.directory.join("logs"));
+        run(command, &machine.directory, "")
+    }
+
+    /// Asserts that every member serves, and has this text in its version.
+    pub fn assert_versions(&self, text: &str) {
+        for srvr in self.members.iter().map(Machine::srvr) {
+            let version = srvr.lines().next().unwrap_or_default();
+            let is_right_server = version.contains("oxkeeper") == (text == "oxkeeper");
+            assert!(version.contains(text) && is_right_server && srvr.contains("Mode: "), "{srvr}");
+        }
+    }
+}
+
+/// Maven Central has no scripts, so Debian's copy of Apache's `zkServer.sh` starts the release.
+fn install_zookeeper(bin: &Path, subject: Subject) {
+    fs::create_dir_all(bin).expect("a directory");
+    symlink("/usr/share/zookeeper/bin/zkServer.sh", bin.join("zkServer.sh")).expect("a link");
+    let text = format!(
+        "JAVA=java\nJMXDISABLE=true\nCLASSPATH='{}'\nZOOCFG=$ZOOCFGDIR/zoo.cfg\n\
+         ZOO_LOG_DIR=$ZOOCFGDIR/old-logs\nJVMFLAGS='-Xmx256m -XX:+UseSerialGC \
+         -XX:TieredStopAtLevel=1 -Dlog4j.configuration=log4j-old-releases.properties'\n\
+         . \"$ZOOCFGDIR/java.env\"\n",
+        class_path(subject)
+    );
+    fs::write(bin.join("zkEnv.sh"), text).expect("zkEnv.sh");
+}
+
+fn install_oxkeeper(bin: &Path) {
+    fs::create_dir_all(bin).expect("a directory");
+    for script in ["zkServer.sh", "zkEnv.sh"] {
+        symlink(workspace().join("packaging/bin").join(script), bin.join(script)).expect("a link");
+    }
+    symlink(oxkeeper_program(), bin.join("oxkeeper")).expect("a link");
+}

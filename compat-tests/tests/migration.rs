@@ -1,0 +1,201 @@
+//! Runs the commands of `docs/migrate.md` under a client's load, and checks what `preflight` and
+//! `status` say about first starts, missing settings and split brains. CI migrates from ZooKeeper
+//! 3.4.14; `OXKEEPER_CASES` chooses other releases.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use oxkeeper_compat_tests::background::BackgroundClient;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_fixed_cases, tree_of};
+use oxkeeper_compat_tests::guide::{self, Machine, Site};
+use oxkeeper_compat_tests::load::connect;
+use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
+use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::tools::{Outcome, run_ours};
+
+const PREFLIGHT: &str = r#"(set -a; . "$NEW/bin/zkEnv.sh"; oxkeeper preflight "$ZOOCFG")"#;
+
+fn try_an_observer(site: &Site) {
+    let directory = TemporaryDirectory::new();
+    let SocketAddr::V4(first) = site.members[0].address else { panic!("an IPv4 address") };
+    let [a, b, c, _] = first.ip().octets();
+    let host = Ipv4Addr::new(a, b, c, 109);
+    let machine = Machine { directory: directory.path.clone(), address: (host, 2181).into() };
+    let data = directory.path.join("data");
+    let mut text = guide::blocks(guide::TRY_AN_OBSERVER, "properties")[0]
+        .replace("/var/lib/oxkeeper", &data.display().to_string())
+        .replace("compatibleWith=3.5", &format!("compatibleWith={}", site.version))
+        .replace("shadow", &host.to_string());
+    for (index, member) in site.members.iter().enumerate() {
+        text = text.replace(&format!("=zk{}", index + 1), &format!("={}", member.address.ip()));
+    }
+    text += &format!("clientPortAddress={host}\nadmin.enableServer=false\n");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("myid"), "9\n").unwrap();
+    fs::write(directory.path.join("zoo.cfg"), text).unwrap();
+    let mut output = String::new();
+    for block in guide::blocks(guide::TRY_AN_OBSERVER, "sh") {
+        let outcome = site.run(&machine, &block);
+        assert_eq!(outcome.code, Some(0), "{block}{outcome:#?}");
+        output += &outcome.output;
+    }
+    assert!(!output.contains("PROBLEM") && output.contains("  observer  "), "{output}");
+    assert!(output.contains("zk_digest_mismatches_count\t0"), "{output}");
+}
+
+/// Checks the report on the unchanged configuration of a ZooKeeper member.
+fn check_demands(site: &Site) {
+    let Outcome { code, output, .. } = site.run(&site.members[0], PREFLIGHT);
+    let demand = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", site.version);
+    let is_needed = site.version < "3.8";
+    assert_eq!((code, output.contains(&demand)), (Some(is_needed.into()), is_needed), "{output}");
+    let is_3_4 = site.version == "3.4";
+    assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
+    let agreement = if is_3_4 { "the same id, ports and role" } else { "the same members" };
+    assert_eq!(output.matches(agreement).count(), 3, "{output}");
+    assert!(output.contains("this member can be stopped"), "{output}");
+}
+
+fn follow_the_guide(subject: Subject) {
+    let mut plan = Plan::new(&[subject; 3], &[]).with_sample_times();
+    // The guide must work with each release's default.
+    plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
+    let ensemble = Ensemble::new(&format!("guide from {subject}"), &plan);
+    let site = Site::start(&ensemble);
+    let mut kazoo = BackgroundClient::kazoo(&ensemble.addresses());
+    kazoo.wait_for(5, "the start");
+    site.follow(&site.members[0], &guide::blocks(guide::PREPARE, "sh")[0]);
+    check_demands(&site);
+    try_an_observer(&site);
+    site.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
+    site.assert_versions("oxkeeper");
+    // The one release to which a rollback is possible without the option.
+    if subject == Subject::Java39 {
+        site.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's reload"));
+    }
+    site.on_each_member(guide::ROLL_BACK, || kazoo.wait_for(5, "a member's rollback"));
+    site.assert_versions(site.version);
+    let kazoo = kazoo.end();
+    assert_eq!(kazoo.violations("kazoo"), [""; 0]);
+    for address in ensemble.addresses() {
+        let tree = tree_of(address);
+        let expected = kazoo.acknowledged.iter().map(String::as_str).chain(["/kazoo/ephemeral"]);
+        let missing: Vec<&str> = expected.filter(|path| !tree.contains_key(*path)).collect();
+        assert_eq!(missing, [""; 0], "on {address}");
+    }
+}
+
+#[test]
+fn the_guide_migrates_and_rolls_back() {
+    let subjects = OldRelease::ALL.map(Subject::Old).into_iter().chain([Subject::Java39]);
+    let cases = subjects.map(|subject| (subject.to_string(), subject)).collect();
+    run_fixed_cases("guide", cases, &["java-3.4.14"], |_, subject| follow_the_guide(subject));
+}
+
+fn preflight(server: &Server) -> Outcome {
+    run_ours(&["preflight", "zoo.cfg"], &server.directory)
+}
+
+fn status(addresses: &[SocketAddr]) -> Outcome {
+    let list: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    run_ours(&["status", &list.join(",")], &workspace())
+}
+
+#[track_caller]
+fn assert_outcome(outcome: Outcome, code: i32, text: &str) {
+    assert!(outcome.code == Some(code) && outcome.output.contains(text), "{outcome:#?}");
+}
+
+#[test]
+fn a_first_start_is_no_problem() {
+    let mut plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper]);
+    plan.observers_are_shadows = true;
+    let mut ensemble = Ensemble::new("first start", &plan);
+    assert_outcome(preflight(&ensemble.members[0].server), 0, "no member of the ensemble answers");
+    ensemble.spawn(0);
+    ensemble
+        .wait_until("an answer", || status(&[ensemble.address(0)]).output.contains("not serving"));
+    for index in 1..4 {
+        let own = format!("server.{} (this one) is not running", index + 1);
+        assert_outcome(preflight(&ensemble.members[index].server), 0, &own);
+        ensemble.start(index);
+    }
+    // An observer can be stopped even while a voter is missing; another voter cannot.
+    let leader = ensemble.wait_for_leader();
+    ensemble.kill((leader + 1) % 3);
+    assert_outcome(preflight(&ensemble.members[3].server), 0, "observer");
+    assert_outcome(preflight(&ensemble.members[leader].server), 1, "which is no quorum");
+}
+
+#[test]
+fn logs_without_a_snapshot_need_a_setting() {
+    let directory = TemporaryDirectory::new();
+    let old = Subject::Old(OldRelease::V3_4_14);
+    let mut server = Server::start_in(old, &Options::default(), &directory.path);
+    connect(server.address(), None, 10_000).expect("a session, which is a transaction");
+    let report = preflight(&server);
+    assert_outcome(report.clone(), 1, "PROBLEM  set snapshot.trust.empty=true");
+    assert_outcome(report, 1, "warning  set oxkeeper.compatibleWith=3.4");
+    server.terminate();
+    let options = Options::default().line("snapshot.trust.empty", "true");
+    let mut server = Server::prepare(Oxkeeper, &options, &directory.path);
+    assert_outcome(preflight(&server), 0, "1 transactions");
+    server.restart();
+}
+
+#[test]
+fn status_fails_on_a_member_that_runs_standalone() {
+    let mut ensemble = Ensemble::new("standalone member", &Plan::new(&[Oxkeeper; 3], &[]));
+    ensemble.start_led_by(1);
+    let unrelated = Server::start(Oxkeeper, &Options::default());
+    let addresses = [ensemble.addresses(), vec![unrelated.address()]].concat();
+    assert_outcome(status(&addresses), 0, "standalone");
+
+    ensemble.terminate(2);
+    let mut alone = ensemble.standalone(2, Oxkeeper);
+    alone.restart();
+    let split = format!("critical: split brain: {} runs standalone", alone.address());
+    assert_outcome(status(&addresses), 1, &split);
+    assert_outcome(
+        preflight(&ensemble.members[0].server),
+        1,
+        "runs standalone, outside the ensemble",
+    );
+    // By itself it may be an ensemble that was reduced on purpose.
+    let finding = "its data directory is that of ensemble member 3";
+    assert_outcome(status(&[alone.address()]), 0, finding);
+    assert_outcome(preflight(&alone), 0, finding);
+
+    alone.terminate();
+    fs::remove_file(alone.data_directory().join("version-2/currentEpoch")).unwrap();
+    for _ in 0..2 {
+        alone.restart();
+        assert!(!status(&[alone.address()]).output.contains(finding));
+        alone.terminate();
+    }
+}
+
+/// Server 3 of an ensemble gets a configuration in which it is the only voter.
+#[test]
+fn status_fails_on_members_with_different_leaders() {
+    for subject in [Oxkeeper, Subject::Java39] {
+        let mut plan = Plan::new(&[subject; 3], &[]).line("standaloneEnabled", "false");
+        plan.options.lines.retain(|(key, _)| key != "4lw.commands.whitelist");
+        let mut ensemble = Ensemble::new("two leaders", &plan);
+        let third = &mut ensemble.members[2].server;
+        third.options.lines.retain(|(key, _)| key != "server.1" && key != "server.2");
+        third.write_configuration();
+        // Its other election port keeps the two sides from hearing each other.
+        let text = fs::read_to_string(third.configuration()).unwrap().replace(":3888", ":3889");
+        fs::write(third.configuration(), text).unwrap();
+        ensemble.start_all();
+        let mut unrelated = Ensemble::new("unrelated", &Plan::new(&[Oxkeeper; 2], &[]));
+        unrelated.start_all();
+
+        let outcome = status(&ensemble.addresses());
+        assert_eq!(outcome.output.matches("split brain: ").count(), 1, "{outcome:#?}");
+        assert_outcome(outcome, 1, "they have different leaders, server 2 and server 3");
+        let addresses = [&ensemble.addresses()[..2], &unrelated.addresses()].concat();
+        assert_outcome(status(&addresses), 0, "leader");
+    }
+}
