@@ -105,7 +105,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "At the present rate a disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}" }
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host|protection|keeper-znodes"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|member-differs|member-address|slow-syncs|clock|certificate|certificate-host|protection|keeper-znodes|newer-data"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Its /api/health says what to do" }

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod certificate_ids;
+mod compatibility;
 mod limits;
 mod members;
 mod operator;
@@ -224,6 +225,7 @@ impl Loader {
             .and_then(|members| self.ensemble(members, my_id, member))
             .map(|ensemble| EnsembleConfig { takes_clients, listed, ..ensemble });
         self.limits(&mut config);
+        self.restrict_to_version(&mut config);
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();
         config.security.secure_client_address = secure_client_address;

@@ -1,7 +1,7 @@
 //! The options of the components that a server consists of, as its configuration sets them.
 
 use super::dynamic::DynamicFiles;
-use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression};
+use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression, ZooKeeperVersion};
 use oxkeeper_auth::SchemeOptions;
 use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
@@ -59,7 +59,7 @@ impl ServerConfig {
 
     pub fn scheme_options(&self) -> SchemeOptions {
         SchemeOptions {
-            max_length_bytes: self.max_length().unsigned_abs() as usize,
+            max_length_bytes: self.max_txn_length().unsigned_abs() as usize,
             digest_enabled: self.access.digest_auth_enabled,
             digest_algorithm: self.access.digest_algorithm.clone(),
             super_digest: self
@@ -78,6 +78,19 @@ impl ServerConfig {
             .unwrap_or(i32::MAX)
     }
 
+    /// Returns the limit for the transactions that this server makes, in bytes.
+    fn max_txn_length(&self) -> i32 {
+        // Before `jute.maxbuffer.extrasize` (3.6), the extra size was fixed.
+        const OLD_EXTRA_BYTES: u32 = 1024;
+        match self.compatible_with {
+            Some(version) if version < ZooKeeperVersion::V3_6 => {
+                i32::try_from(self.jute_max_buffer_bytes.saturating_add(OLD_EXTRA_BYTES))
+                    .unwrap_or(i32::MAX)
+            }
+            _ => self.max_length(),
+        }
+    }
+
     pub fn core_options(&self) -> CoreOptions {
         let tick_ms = u64::from(self.tick_time_ms);
         CoreOptions {
@@ -91,7 +104,8 @@ impl ServerConfig {
             },
             digest_enabled: self.nodes.digest_enabled,
             close_session_txn: self.nodes.close_session_txn_enabled,
-            max_length: self.max_length(),
+            compatible_with: self.compatible_with,
+            max_length: self.max_txn_length(),
             local_sessions: match &self.ensemble {
                 Some(ensemble) if ensemble.options.local_sessions_enabled => {
                     match ensemble.options.local_sessions_upgrading_enabled {
@@ -213,6 +227,7 @@ impl ServerConfig {
                 true => Features::WRITES,
                 false => Features::NONE,
             },
+            compatible_with: self.compatible_with,
             last_seen: ensemble.last_seen.clone().map(Box::new),
             ..PeerOptions::new(ensemble.my_id)
         }

@@ -9,7 +9,7 @@ use crate::receive::SIGNATURE;
 use crate::stream::SnapshotStream;
 use log::{info, warn};
 use oxkeeper_proto::jute::Write as _;
-use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
+use oxkeeper_proto::{Mark, Milestone, ZooKeeperVersion, Zxid, mutant};
 use oxkeeper_store::recovery::Replay;
 use oxkeeper_store::snapshot::SnapshotReader;
 use oxkeeper_store::{OpenError, Store};
@@ -84,6 +84,8 @@ pub struct Means<'a> {
     /// Takes a snapshot if the log cannot serve. The learner may then get more than the job asks
     /// for, see [`Served::last`].
     pub take: Option<TakeSnapshot<'a>>,
+    /// Why this learner must not get a snapshot.
+    pub snapshot_objection: Option<&'a str>,
 }
 
 /// The outcome of a catch-up.
@@ -101,6 +103,8 @@ struct Outflow<'a> {
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
     last: Zxid,
+    /// The version of the learner, if it may be too old for some transactions.
+    version: Option<ZooKeeperVersion>,
 }
 
 impl Outflow<'_> {
@@ -130,6 +134,11 @@ impl Outflow<'_> {
         if zxid <= self.last {
             return Ok(());
         }
+        if let Some(version) = self.version.filter(|version| !version.can_read(payload)) {
+            return Err(SyncError::Files(format!(
+                "ZooKeeper {version} cannot read transaction {zxid}; see oxkeeper.compatibleWith"
+            )));
+        }
         self.last = zxid;
         self.packet(PacketKind::PROPOSAL, zxid, Some(payload))?;
         self.packet(PacketKind::COMMIT, zxid, None)
@@ -155,7 +164,8 @@ pub fn synchronise_within(
     means: Means<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Served, SyncError> {
-    let mut out = Outflow { piece: Vec::with_capacity(2 * PIECE_BYTES), send, last: Zxid::ZERO };
+    let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
+    let mut out = Outflow { piece, send, last: Zxid::ZERO, version };
     let from_log = if job.must_snap { Ok(None) } else { plan_by_log(store, job, means.log_share) };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
@@ -180,6 +190,9 @@ pub fn synchronise_within(
                     "The log cannot serve a learner whose history ends with {}: {reason}",
                     job.peer_last
                 );
+            }
+            if let Some(objection) = means.snapshot_objection {
+                return Err(SyncError::Files(objection.to_owned()));
             }
             (SyncPlan::Snap, send_snapshot(store, job, means.take, &mut out)?)
         }
@@ -255,11 +268,33 @@ fn plan_by_log(
         );
         return Ok(None);
     }
+    if needs_later_snapshot(job, zxid, Some(&replay))? {
+        return Ok(None);
+    }
     let cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
     let plan = plan_from_log(job.peer_last, job.is_ours, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
+}
+
+/// Returns whether a learner on an older ZooKeeper cannot read a transaction after `zxid`, in this
+/// log or in memory, and may get a snapshot instead.
+fn needs_later_snapshot(
+    job: &SyncJob,
+    zxid: Zxid,
+    log: Option<&Replay>,
+) -> Result<bool, SyncError> {
+    let Some(reader) = job.reader.filter(|reader| reader.may_snap) else { return Ok(false) };
+    let is_unreadable = |at: Zxid, payload: &[u8]| at > zxid && !reader.version.can_read(payload);
+    if let Some(mut records) = log.map(Replay::records) {
+        while let Some(record) = records.read_next()?.filter(|it| it.zxid <= job.files_through) {
+            if is_unreadable(record.zxid, record.payload) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(job.cached.iter().any(|(at, payload)| is_unreadable(*at, payload)))
 }
 
 /// Returns whether the log has everything from here to the transactions in memory.
@@ -287,7 +322,9 @@ fn send_snapshot(
     // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
     // is sent only if the files cannot serve, since the quorum may depend on this learner.
     let open = || open_snapshot(&lock(store), job);
-    let file = if job.is_tree_committed { None } else { open().ok() };
+    let is_readable =
+        |base: &Base| matches!(needs_later_snapshot(job, base.zxid, base.log.as_ref()), Ok(false));
+    let file = if job.is_tree_committed { None } else { open().ok().filter(is_readable) };
     let stream = take.filter(|_| file.is_none()).and_then(|take| {
         take(job.files_through)
             .inspect_err(|error| info!("Cannot stream the tree to a learner: {error}"))

@@ -47,6 +47,7 @@ fn txn(zxid: Zxid, more: usize) -> Vec<u8> {
 fn job(peer_last: Zxid, last: Zxid) -> SyncJob {
     SyncJob {
         is_tree_committed: true,
+        reader: None,
         peer_last,
         is_ours: true,
         peer_mark: Mark::UNKNOWN,
@@ -111,7 +112,12 @@ impl Leader {
             tree.set_last_zxid(self.last.next());
             Ok(SnapshotStream::buffered(&mut tree))
         };
-        let means = Means { log_share, waits_for_log: false, take: Some(&mut take) };
+        let means = Means {
+            log_share,
+            waits_for_log: false,
+            take: Some(&mut take),
+            snapshot_objection: None,
+        };
         let served = synchronise_within(&self.store, &job, means, &mut |piece| {
             sent += piece.len();
             Ok(())
@@ -206,7 +212,8 @@ fn a_transaction_that_only_a_snapshot_has_may_be_another_one() {
         [(Mark::UNKNOWN, SyncPlan::Diff { after: at(3) }), (Mark(7), SyncPlan::Snap)]
     {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
-        let means = Means { log_share: None, waits_for_log: false, take: None };
+        let means =
+            Means { log_share: None, waits_for_log: false, take: None, snapshot_objection: None };
         let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
         assert_eq!(served.unwrap(), Served { plan: expected, last: leader.last }, "{peer_mark:?}");
     }
@@ -302,7 +309,12 @@ fn a_log_that_is_still_being_written_is_waited_for() {
     for peer_last in [Zxid::ZERO, at(5)] {
         let job = job(peer_last, later);
         let mut take = |_| panic!("a snapshot costs more than patience");
-        let means = Means { log_share: None, waits_for_log: true, take: Some(&mut take) };
+        let means = Means {
+            log_share: None,
+            waits_for_log: true,
+            take: Some(&mut take),
+            snapshot_objection: None,
+        };
         let served =
             synchronise_within(&leader.store, &job, means, &mut |_| panic!("nothing is sent"));
         assert!(matches!(served, Err(SyncError::TooEarly(_))), "{served:?}");

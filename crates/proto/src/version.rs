@@ -1,6 +1,7 @@
 //! The release lines of ZooKeeper that a server can stay compatible with
 //! (`oxkeeper.compatibleWith`).
 
+use crate::{OpCode, txn};
 use std::fmt;
 
 /// A release line of ZooKeeper. Older lines compare as less.
@@ -41,6 +42,34 @@ impl ZooKeeperVersion {
     pub const fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
+
+    /// Returns whether every release of this line knows a type of transaction.
+    pub fn has_txn(self, op: OpCode) -> bool {
+        let since_3_5 = [
+            OpCode::CREATE2,
+            OpCode::CREATE_CONTAINER,
+            OpCode::DELETE_CONTAINER,
+            OpCode::CREATE_TTL,
+            OpCode::RECONFIG,
+        ];
+        self >= Self::V3_5 || !since_3_5.contains(&op)
+    }
+
+    /// Returns the same for a part of a multi. 3.7.2 and 3.8.4 know `create2` there, but 3.8.0 does
+    /// not. A server that lacks it skips the rest of the multi without an error, and diverges.
+    pub fn has_multi_part(self, op: OpCode) -> bool {
+        if op == OpCode::CREATE2 { self >= Self::V3_9 } else { self.has_txn(op) }
+    }
+
+    /// Returns whether this line knows the types in a transaction. All lines ignore what follows
+    /// the fields that they know: the digest, and the paths in a `closeSession`.
+    pub fn can_read(self, payload: &[u8]) -> bool {
+        let Ok((header, parts)) = txn::outline(payload) else { return true };
+        match parts.is_multi() {
+            true => parts.map_while(Result::ok).all(|part| self.has_multi_part(part.op)),
+            false => self.has_txn(OpCode(header.kind)),
+        }
+    }
 }
 
 impl fmt::Display for ZooKeeperVersion {
@@ -52,6 +81,30 @@ impl fmt::Display for ZooKeeperVersion {
 #[cfg(test)]
 mod tests {
     use super::ZooKeeperVersion::{self, V3_4, V3_5, V3_9};
+    use crate::records::{CreateTxn, DeleteTxn, TxnHeader};
+    use crate::txn::{self, Txn};
+
+    #[test]
+    fn a_transaction_is_readable_from_the_line_that_has_all_its_types() {
+        let create = CreateTxn { path: Some("/a".into()), ..CreateTxn::default() };
+        let delete = DeleteTxn { path: Some("/a".into()) };
+        let multi = |last| Txn::Multi(vec![Txn::Create(create.clone()), last]);
+        for (txn, oldest) in [
+            (Txn::Create(create.clone()), V3_4),
+            (Txn::CloseSession(None), V3_4),
+            (multi(Txn::Delete(delete.clone())), V3_4),
+            (Txn::Create2(create.clone()), V3_5),
+            (Txn::DeleteContainer(delete.clone()), V3_5),
+            (multi(Txn::DeleteContainer(delete.clone())), V3_5),
+            (multi(Txn::Create2(create.clone())), V3_9),
+        ] {
+            let header = TxnHeader { kind: txn.op().0, ..TxnHeader::default() };
+            let payload = txn::encode(&header, &txn, Some(7));
+            for line in ZooKeeperVersion::ALL {
+                assert_eq!(line.can_read(&payload), line >= oldest, "{line}: {txn:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_release_belongs_to_its_line() {

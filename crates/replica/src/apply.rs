@@ -14,7 +14,7 @@ use crate::inbox::{Answered, FrontShared, Inbox, Item};
 use crate::keeper::has_real_flags;
 use crate::meter::{Meter, note_write, note_writes};
 use crate::read::{Reading, WatchesAccess, end_multi};
-use crate::request::{ConnId, Parked};
+use crate::request::{ConnId, Parked, part_ops};
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::records::{MultiHeader, Stat, SyncRequest, SyncResponse};
@@ -39,8 +39,9 @@ pub struct Origin {
     pub before: Vec<Parked>,
     /// When the request arrived, milliseconds of the monotonic clock.
     pub received_ms: u64,
-    /// Body of a write of Keeper's dialect, whose reply cannot be made of the transaction alone. In
-    /// a box, since other requests have none.
+    /// Body of a write whose reply cannot be made of the transaction alone: one of Keeper's
+    /// dialect, or a multi that was rewritten for an older ZooKeeper. In a box, since other
+    /// requests have none.
     pub request: Option<Box<Bytes>>,
 }
 
@@ -292,7 +293,8 @@ fn apply_txn(
 ) {
     let (header, parts) = txn::outline(payload).expect(READABLE);
     fronts.meter.applied(zxid, header.time);
-    let Some(plan) = plan.filter(|plan| tree.accepts(plan, zxid)) else {
+    let needs_request = origin.is_some_and(|origin| origin.request.is_some());
+    let Some(plan) = plan.filter(|plan| !needs_request && tree.accepts(plan, zxid)) else {
         return apply_in_full(tree, fronts, effects, (zxid, payload), origin);
     };
     // The answer is written while the parts are applied. All of them succeed.
@@ -347,7 +349,7 @@ fn apply_in_full(
     }
     let Some(origin) = origin else { return };
     // A write of Keeper's that has failed is answered like one of ZooKeeper's.
-    if origin.request.is_some()
+    if origin.op.is_keepers()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
     {
@@ -503,7 +505,8 @@ fn answer(
     fronts.reply(origin, zxid.0, |out| match &applied.result {
         // A failed multi has a result for each part.
         OpResult::Multi(results) => {
-            frame::reply(out, origin.xid, zxid.0, |out| write_multi(out, parts, results))
+            let request = origin.request.as_deref().map_or(&[][..], |body| body);
+            frame::reply(out, origin.xid, zxid.0, |out| write_multi(out, parts, results, request))
         }
         _ if err != ErrorCode::OK => frame::header(out, origin.xid, zxid.0, err),
         OpResult::Nothing => frame::header(out, origin.xid, zxid.0, ErrorCode::OK),
@@ -514,14 +517,21 @@ fn answer(
     });
 }
 
-/// Writes the answer to a multi. A failed one has an error for each part.
-fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult]) {
+/// Writes the answer to a multi. A failed one has an error for each part. `request` is empty
+/// unless a `create2` in it may have been logged as `create`.
+fn write_multi(out: &mut Vec<u8>, parts: Outlines<'_>, results: &[SubResult], request: &[u8]) {
+    let mut asked = part_ops(request);
     for (part, result) in parts.zip(results) {
+        let wants_stat = asked.next() == Some(OpCode::CREATE2);
         if result.op == OpCode::ERROR {
             MultiHeader { kind: OpCode::ERROR.0, done: false, err: result.err.0 }.write(out);
             out.int(result.err.0);
         } else {
-            part.expect(READABLE).write_multi_reply(out, result.stat.as_ref());
+            let mut part = part.expect(READABLE);
+            if wants_stat {
+                part.op = OpCode::CREATE2;
+            }
+            part.write_multi_reply(out, result.stat.as_ref());
         }
     }
     end_multi(out);

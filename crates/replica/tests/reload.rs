@@ -209,6 +209,7 @@ impl Server {
             },
             digest_enabled: true,
             close_session_txn: true,
+            compatible_with: None,
             max_length: 1 << 20,
             local_sessions,
             read_only_after_ms: None,

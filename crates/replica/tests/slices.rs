@@ -49,6 +49,7 @@ fn options(close_session_txn: bool) -> CoreOptions {
         },
         digest_enabled: true,
         close_session_txn,
+        compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions: LocalSessions::Off,
         read_only_after_ms: None,

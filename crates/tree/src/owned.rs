@@ -103,6 +103,13 @@ impl Tree {
         }
     }
 
+    /// Returns the path of one container or TTL node, if there is any.
+    pub fn any_container_or_ttl_node(&self) -> Option<String> {
+        let mut owners = self.owners.negative_from(i64::MIN);
+        let owner = owners.find(|owner| !matches!(owner.kind, OwnerKind::Ephemeral(_)))?;
+        owner.nodes.iter().next().map(|slot| self.path_of(slot))
+    }
+
     /// Looks at `most` containers and TTL nodes at most, and adds those to `due` that are due for
     /// deletion ([`OwnerKind::is_over`]). Returns where the search goes on; `None` at its end.
     pub fn search_reapable(

@@ -4,6 +4,7 @@
 
 use crate::history::{History, Lookup};
 use crate::learner::Learner;
+use crate::old_learners::OldReader;
 use crate::output::{Output, PeerStep};
 use crate::packet::{Packet, PacketKind, encode_milestones};
 use crate::peer::PeerOptions;
@@ -54,6 +55,8 @@ pub struct SyncJob {
     pub through: Zxid,
     /// Whether the leader's tree is known to hold only committed transactions.
     pub is_tree_committed: bool,
+    /// Set if the learner may be unable to read some transactions.
+    pub reader: Option<OldReader>,
 }
 
 /// The first step of a catch-up.
@@ -123,6 +126,36 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
         return Some(SyncPlan::Snap);
     }
     plan_from_memory(&shared.history, through, learner.last, learner.is_ours)
+}
+
+/// Replaces a plan by a snapshot if a learner on an older ZooKeeper could not read it.
+///
+/// # Errors
+/// A transaction that the learner cannot read, and that no snapshot can replace.
+pub(crate) fn fit_to_version(
+    shared: &Shared,
+    learner: &Learner,
+    plan: Option<SyncPlan>,
+    through: Zxid,
+) -> Result<Option<SyncPlan>, Zxid> {
+    let Some(reader) = OldReader::of(learner, shared.options.compatible_with) else {
+        return Ok(plan);
+    };
+    let after = match plan {
+        Some(SyncPlan::Diff { after } | SyncPlan::Trunc { to: after }) => after,
+        // The owner of the files checks what it sends. Proposals follow from memory.
+        Some(SyncPlan::Snap) | None => through,
+    };
+    let newest_first = shared.history.known(shared.history.last_logged()).rev();
+    let mut missing = newest_first.take_while(|(zxid, _)| *zxid > after);
+    // Types are not the only obstacle: an earlier transaction may exceed the learner's size limit.
+    let keeps_failing = shared.failing_learners.retry_ms(learner).is_some();
+    match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
+        Some((zxid, _)) if *zxid > through || !reader.may_snap => Err(*zxid),
+        Some(_) => Ok(Some(SyncPlan::Snap)),
+        None if keeps_failing && reader.may_snap => Ok(Some(SyncPlan::Snap)),
+        None => Ok(plan),
+    }
 }
 
 /// `common-prefix-decides`: plans the catch-up of a learner by the transactions of the log,
@@ -214,7 +247,7 @@ fn last_mark(learner: &Learner) -> Mark {
 
 /// Sends a learner the history up to `through`, or asks for a [`SyncJob`] that does.
 pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPlan>, through: Zxid) {
-    let Shared { history, outputs, counts, .. } = shared;
+    let Shared { history, outputs, counts, options, .. } = shared;
     let Learner { link, sid, last, is_ours, .. } = *learner;
     let reads_marks = learner.past.is_some();
     let (kind, zxid, after) = match plan {
@@ -236,6 +269,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
                 cached: history.known(through).cloned().collect(),
                 through,
                 is_tree_committed: history.is_tree_committed(),
+                reader: OldReader::of(learner, options.compatible_with),
             };
             return outputs.push_back(Output::Peer(PeerStep::Synchronise { link, job }));
         }

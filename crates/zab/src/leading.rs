@@ -262,7 +262,13 @@ impl Leading {
                 shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
             }
             Input::LinkUp { link } => self.learners.connect(now_ms, link),
-            Input::LinkDown { link } => self.learners.disconnect(link),
+            Input::LinkDown { link } => {
+                let learner = self.learners.find(link).map(|at| &self.learners[at]);
+                if let Some(learner) = learner.filter(|it| it.stage == Stage::CatchingUp) {
+                    shared.failing_learners.note_failure(now_ms, learner);
+                }
+                self.learners.disconnect(link);
+            }
             Input::Progress { link } => {
                 if let Some(at) = self.learners.find(link) {
                     self.learners[at].heard(now_ms);
@@ -403,6 +409,7 @@ impl Leading {
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.ping_rounds += 1;
+        self.catch_up_promised(now_ms, shared);
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
         let is_late = |l: &Learner| {
             l.stage >= Stage::CaughtUp && l.unacknowledged.is_older_than(now_ms, limit_ms)

@@ -52,6 +52,8 @@ pub(crate) struct Learner {
     pub is_observer: bool,
     /// An Oxkeeper server, which understands more than Java's.
     pub is_ours: bool,
+    /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
+    pub is_3_4: bool,
     /// What it has said about its history; Java's servers say nothing.
     pub past: Option<Past>,
     /// It holds a lease if the leader grants one.
@@ -91,6 +93,7 @@ impl Learner {
             sid: Sid(0),
             is_observer: false,
             is_ours: false,
+            is_3_4: false,
             past: None,
             takes_leases: false,
             takes_probes: false,
@@ -302,6 +305,16 @@ impl Learners {
         shared.outputs.push_back(Output::Peer(PeerStep::Close { link: learner.link }));
     }
 
+    /// Closes the link to a learner whose version of ZooKeeper cannot read a transaction.
+    #[cold]
+    pub fn close_too_old(&mut self, now_ms: u64, shared: &mut Shared, at: usize, zxid: Zxid) {
+        shared.failing_learners.note_failure(now_ms, &self.list[at]);
+        let reason = format!(
+            "its ZooKeeper version cannot read transaction {zxid}; see oxkeeper.compatibleWith"
+        );
+        self.close(shared, at, &reason);
+    }
+
     /// Closes the links on which nothing has come in for too long.
     pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
         while let Some(at) = self
@@ -343,6 +356,7 @@ impl Learners {
         (learner.is_ours, learner.past, learner.takes_leases) =
             (info.is_ours, info.past, info.takes_leases);
         learner.takes_probes = info.takes_probes;
+        learner.is_3_4 = info.config_version.is_none();
         learner.was_member = info.past.is_some_and(|past| past.was_member);
         learner.accepted = epoch_of(packet.zxid);
         true
@@ -424,6 +438,13 @@ impl Learners {
         }
         let at = self.find(link).expect("only older links were closed");
         let plan = catch_up::plan(shared, &self.list[at], target.through);
+        let plan = match catch_up::fit_to_version(shared, &self.list[at], plan, target.through) {
+            Ok(plan) => plan,
+            Err(zxid) => {
+                self.close_too_old(now_ms, shared, at, zxid);
+                return None;
+            }
+        };
         let source = Source::of(plan);
         if self.list[at].is_observer
             && self.count_catching_up(source) >= source.limit(&shared.options)

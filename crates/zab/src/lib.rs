@@ -27,6 +27,7 @@ pub mod lease;
 mod lineage;
 mod masters;
 mod notification;
+mod old_learners;
 mod options;
 mod output;
 pub mod packet;
@@ -52,6 +53,7 @@ pub use notification::{
     ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
     encode_notification,
 };
+pub use old_learners::{OldReader, SyncFailures};
 pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use packet::{Packet, PacketError, PacketKind};
 pub use peer::{

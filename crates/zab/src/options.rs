@@ -3,7 +3,7 @@
 use crate::config::Config;
 use crate::quorum::Sid;
 use oxkeeper_proto::keeper::Features;
-use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
+use oxkeeper_proto::{Begins, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
 #[derive(Clone, Debug)]
@@ -74,6 +74,8 @@ pub struct PeerOptions {
     /// The writes of ClickHouse Keeper's dialect that this server carries out if it leads, and
     /// relays if it feeds observers.
     pub keeper_features: Features,
+    /// `oxkeeper.compatibleWith`.
+    pub compatible_with: Option<ZooKeeperVersion>,
     /// The last proposed configuration, if it is later than the one in force.
     pub last_seen: Option<Box<Config>>,
 }
@@ -109,6 +111,7 @@ impl PeerOptions {
             standalone_enabled: true,
             multi_address_enabled: false,
             keeper_features: Features::NONE,
+            compatible_with: None,
             last_seen: None,
         }
     }

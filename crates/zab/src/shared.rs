@@ -3,6 +3,7 @@
 use crate::config::{Config, MemberRole};
 use crate::history::{End, History};
 use crate::lineage::compare_histories;
+use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
 use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
@@ -101,6 +102,12 @@ pub(crate) struct Shared {
     pub is_stalled: bool,
     /// See [`crate::Peer::applicants`]. The members of the configuration bound it.
     pub applicants: BTreeMap<Sid, Applicant>,
+    /// See [`crate::Peer::sync_failures`].
+    pub failing_learners: FailingLearners,
+    /// See [`crate::Peer::is_upstream_3_4`].
+    pub is_upstream_3_4: bool,
+    /// See [`crate::Peer::newer_txn`].
+    pub newer_txn: Option<Zxid>,
     /// Counters since the start.
     pub counts: PeerCounts,
     pub outputs: VecDeque<Output>,
@@ -145,6 +152,9 @@ impl Shared {
             keeper_features: Features::NONE,
             is_stalled: false,
             applicants: BTreeMap::new(),
+            failing_learners: FailingLearners::default(),
+            is_upstream_3_4: false,
+            newer_txn: None,
             counts: PeerCounts::default(),
             outputs: VecDeque::new(),
             last_step: 0,

@@ -8,7 +8,7 @@ use log::{error, info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_ledger::{Reached, Stop};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
-use oxkeeper_proto::{Milestone, Zxid};
+use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{DiskRef, Opened, Store};
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
@@ -106,6 +106,11 @@ pub fn recover_after_reload(
         begun.elapsed().as_millis(),
         tree.digest() as i64
     );
+    if config.compatible_with == Some(ZooKeeperVersion::V3_4)
+        && let Some(path) = tree.any_container_or_ttl_node()
+    {
+        warn!("The tree has container or TTL znodes, which ZooKeeper 3.4 lacks, such as {path:?}");
+    }
     recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
     // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has
     // to exist before. No transaction tells of deleted orphans, so the next start needs a snapshot,

@@ -3,9 +3,11 @@
 
 mod gate;
 mod pausing;
+mod rollback;
 
 pub use pausing::PausedWriter;
 
+use self::rollback::RollbackSnapshot;
 use crate::disk::integrity;
 use crate::disk::snapshots::{Begun, SnapshotRequests};
 use crate::dispatch::dispatcher::Dispatcher;
@@ -55,6 +57,7 @@ struct SnapshotPace {
     skipped: Backlog,
     /// What lies between the last two snapshots.
     covered: Backlog,
+    rollback: RollbackSnapshot,
 }
 
 impl SnapshotPace {
@@ -186,6 +189,7 @@ impl TransactionWriter {
             None => (Backlog::default(), replayed),
         };
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
+        let config = &self.dispatcher.services.config;
         let mut pace = SnapshotPace {
             txns,
             skipped_txns: 0,
@@ -195,8 +199,8 @@ impl TransactionWriter {
             random: self.seed | 1,
             skipped: Backlog::default(),
             covered,
+            rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
-        let config = &self.dispatcher.services.config;
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         pace
     }
@@ -224,6 +228,7 @@ impl TransactionWriter {
         let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
         dispatcher.handle(now, applied.into_iter().chain([Input::LogSynced { through }]));
         pace.txns += entries.len() as u64;
+        pace.rollback.note_written(entries[0].zxid);
         entries.clear();
         self.snapshot_if_due(pace);
     }
@@ -430,7 +435,10 @@ impl TransactionWriter {
         if !self.dispatcher.services.status.get().is_serving() {
             return;
         }
-        if pace.txns <= pace.txns_due && pace.bytes_due.is_none_or(|due| bytes <= due) {
+        let is_for_rollback = pace.rollback.is_due(|| self.dispatcher.tree().last_zxid())
+            && !self.snapshots.is_running();
+        let is_due = pace.txns > pace.txns_due || pace.bytes_due.is_some_and(|due| bytes > due);
+        if !is_due && !is_for_rollback {
             return;
         }
         let config = &self.dispatcher.services.config;
@@ -450,6 +458,9 @@ impl TransactionWriter {
                 self.snapshots.hurry();
             }
             return;
+        }
+        if is_for_rollback {
+            pace.rollback = RollbackSnapshot::NotNeeded;
         }
         pace.skipped_txns = 0;
         pace.covered = std::mem::take(&mut pace.skipped);

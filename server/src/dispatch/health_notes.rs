@@ -118,6 +118,8 @@ impl HealthNotes {
             contacts: unpoisoned(self.contacts.lock()).clone(),
             learners: peer.learners(),
             applicants: peer.applicants().clone(),
+            sync_failures: peer.sync_failures().clone(),
+            newer_txn: peer.newer_txn(),
             waiting: peer.waiting(now_ms),
             is_stalled: peer.is_stalled(),
             is_isolated: peer.is_isolated(),

@@ -82,6 +82,9 @@ pub fn start_helpers(
     if let Some(links) = &dispatcher.links {
         // A strong reference would keep the dispatcher alive through its own links.
         let dispatcher = Arc::downgrade(dispatcher);
+        let for_search = dispatcher.clone();
+        let search = move || for_search.upgrade()?.tree().any_container_or_ttl_node();
+        links.container_search.get_or_init(|| Box::new(search));
         let take_snapshot = move |through, wait| match dispatcher.upgrade() {
             Some(dispatcher) => streaming::begin(&dispatcher, through, wait),
             None => Err(std::io::Error::other("the server is being stopped")),

@@ -11,6 +11,7 @@ use log::{info, warn};
 use oxkeeper_monitor::health::keeper::MARKS;
 use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time};
 use oxkeeper_monitor::service_manager;
+use oxkeeper_proto::ZooKeeperVersion;
 use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -34,9 +35,13 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         let waits_since_ms = notes.watch_writes(&core, now.mono_ms);
         (ensemble, core.is_read_only(), services.status.get(), waits_since_ms, notes.service())
     };
-    let keeper_marks = {
+    let (keeper_marks, has_newer_znodes) = {
         let tree = dispatcher.tree();
-        MARKS.into_iter().filter(|mark| tree.get(mark).is_some()).collect()
+        let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
+        (
+            MARKS.into_iter().filter(|mark| tree.get(mark).is_some()).collect(),
+            is_for_3_4 && tree.any_container_or_ttl_node().is_some(),
+        )
     };
     let health = notes.assess(&Facts {
         now,
@@ -63,6 +68,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         certificates: super::certificates::in_use(),
         dropped: config.security.dropped.clone(),
         keeper_marks,
+        has_newer_znodes,
         misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
     });
     Health { ports: super::ports::list(services), ..health }

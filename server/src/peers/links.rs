@@ -12,7 +12,7 @@ use oxkeeper_ledger::{
 };
 use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{ZooKeeperVersion, Zxid};
 use oxkeeper_store::Store;
 use oxkeeper_zab::{ConfigStep, LinkId, Packet, PacketKind, PeerStep, SyncJob, SyncPlan};
 use std::collections::HashMap;
@@ -41,6 +41,9 @@ pub enum Task {
 /// Begins a snapshot of the running tree that reaches a zxid.
 pub type Snapshotter = dyn Fn(Zxid, WaitForRoom) -> io::Result<SnapshotStream> + Send + Sync;
 
+/// Returns the path of a container or TTL node in the running tree.
+pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
+
 /// All open links of a server.
 pub struct Links {
     links: Mutex<HashMap<LinkId, Arc<Link>>>,
@@ -51,6 +54,8 @@ pub struct Links {
     pub received: Mutex<Option<Received>>,
     /// For learners that cannot be synchronised from the log. Absent before the server runs.
     pub snapshotter: OnceLock<Box<Snapshotter>>,
+    /// For learners on ZooKeeper 3.4. Absent before the server runs.
+    pub container_search: OnceLock<Box<ContainerSearch>>,
     pub metrics: Metrics,
 }
 
@@ -64,6 +69,7 @@ impl Links {
             wakeup,
             received: Mutex::default(),
             snapshotter: OnceLock::default(),
+            container_search: OnceLock::default(),
             metrics,
         })
     }
@@ -196,7 +202,19 @@ impl Synchronisation {
         }
     }
 
+    /// ZooKeeper 3.4 takes containers and TTL nodes for the ephemerals of an expired session. Once
+    /// it is elected, it deletes them from its own tree, and their children are lost with them.
+    fn snapshot_objection(&self) -> Option<String> {
+        self.job.reader.filter(|reader| reader.version == ZooKeeperVersion::V3_4)?;
+        let path = self.links.container_search.get()?()?;
+        Some(format!(
+            "ZooKeeper 3.4 would delete container and TTL znodes such as {path:?}. Replace them \
+             with persistent znodes"
+        ))
+    }
+
     fn send(&self) -> Result<Served, SyncError> {
+        let objection = self.snapshot_objection();
         let progress = Progress::local(&self.links, self.link.id);
         let mut send = |bytes: &[u8]| {
             self.link.send_synchronisation(bytes)?;
@@ -216,6 +234,7 @@ impl Synchronisation {
                 log_share: self.log_share,
                 waits_for_log: attempts > 0,
                 take: Some(&mut take),
+                snapshot_objection: objection.as_deref(),
             };
             match synchronise_within(&self.store, &self.job, means, &mut send) {
                 Err(SyncError::TooEarly(_)) if attempts > 0 => {

@@ -2,6 +2,7 @@
 
 mod joining;
 mod limits;
+mod versions;
 
 use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
 use super::units::duration;
@@ -135,6 +136,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         let what = keeper::text(&facts.keeper_marks);
         drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, keeper::REMEDY));
     }
+    drafts.extend(versions::newer_data(facts));
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(
@@ -540,7 +542,12 @@ fn others(
     for member in members.iter().filter(|member| !member.is_self) {
         let (sid, address) = (member.sid, &member.address);
         let missing_ms = (facts.now.wall_ms - member.since_ms).unsigned_abs();
-        if member.presence == Presence::Missing && has_quorum && missing_ms >= patience_ms(facts) {
+        if let Some(incompatible) = versions::incompatible_member(facts, ensemble, sid) {
+            drafts.push(incompatible);
+        } else if member.presence == Presence::Missing
+            && has_quorum
+            && missing_ms >= patience_ms(facts)
+        {
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
             drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
         }
@@ -621,6 +628,7 @@ mod tests {
             misfits: Vec::new(),
             dropped: Vec::new(),
             keeper_marks: Vec::new(),
+            has_newer_znodes: false,
         }
     }
 
@@ -662,6 +670,8 @@ mod tests {
                 Vec::new()
             },
             applicants: BTreeMap::new(),
+            sync_failures: BTreeMap::new(),
+            newer_txn: None,
             waiting: (role == Role::Looking)
                 .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
             is_stalled: false,

@@ -7,7 +7,7 @@ use oxkeeper_config::wishes::Wish;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::Misfit;
-use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, Waiting};
+use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, SyncFailures, Waiting};
 use std::collections::BTreeMap;
 
 /// Files that a start needs were found missing or corrupt.
@@ -82,6 +82,8 @@ pub struct Facts {
     pub dropped: Vec<Wish>,
     /// Those of [`super::keeper::MARKS`] that the tree has.
     pub keeper_marks: Vec<&'static str>,
+    /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.
+    pub has_newer_znodes: bool,
 }
 
 /// What clients get.
@@ -118,6 +120,10 @@ pub struct EnsembleFacts {
     pub learners: Vec<LearnerView>,
     /// The members that have asked for a leader, and have not joined this one.
     pub applicants: BTreeMap<Sid, Applicant>,
+    /// The learners on ZooKeeper whose last catch-up has failed.
+    pub sync_failures: BTreeMap<Sid, SyncFailures>,
+    /// A received transaction that the version in `oxkeeper.compatibleWith` cannot read.
+    pub newer_txn: Option<Zxid>,
     /// Why this member does not serve.
     pub waiting: Option<Waiting>,
     /// The leader has found that it cannot commit.

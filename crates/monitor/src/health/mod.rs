@@ -70,6 +70,7 @@ kinds! {
     ReadOnly        "read-only"      "Without a leader, only clients that accept old data are served.";
     MemberMissing   "member-missing" "Another member is not heard of.";
     MemberOutside   "member-outside" "Another member runs, and does not join the leader.";
+    MemberIncompatible "member-incompatible" "A member on ZooKeeper keeps failing to catch up with this leader.";
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
@@ -80,6 +81,7 @@ kinds! {
     CertificateHost "certificate-host" "The certificate of a member does not name its host.";
     Protection      "protection"     "Protection was asked for, and is not in force.";
     KeeperZnodes    "keeper-znodes"  "The tree has znodes of ClickHouse Keeper, which make ClickHouse hang.";
+    NewerData       "newer-data"     "The version in `oxkeeper.compatibleWith` cannot use the tree or the log.";
     Elections       "elections"      "Leaders do not last.";
     DiskLow         "disk-low"       "A disk is nearly full.";
     InodesLow       "inodes-low"     "A disk has few inodes left.";

@@ -6,7 +6,7 @@ use crate::prepare::PrepareOptions;
 use crate::request::{ConnId, Write};
 use crate::sessions::Reports;
 use bytes::Bytes;
-use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_proto::{SessionId, ZooKeeperVersion, Zxid};
 use oxkeeper_zab::{ConfigStep, Departure, DiskStep, LinkId, Packet, PeerCounts, PeerStep, Sid};
 use std::sync::Arc;
 
@@ -24,6 +24,9 @@ pub struct CoreOptions {
     /// Whether the transaction that ends a session lists its ephemeral nodes
     /// (`zookeeper.closeSessionTxn.enabled`).
     pub close_session_txn: bool,
+    /// The oldest ZooKeeper that must be able to read the transactions
+    /// (`oxkeeper.compatibleWith`).
+    pub compatible_with: Option<ZooKeeperVersion>,
     /// Length of the longest transaction that every server can read, bytes (`jute.maxbuffer` and
     /// its extra).
     pub max_length: i32,

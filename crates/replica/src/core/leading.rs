@@ -1,6 +1,7 @@
 //! The core of a leader: checks writes, makes transactions of them and proposes these. Global
 //! sessions expire here and nowhere else. A standalone server is a leader without learners.
 
+use super::downgrade::Downgrade;
 use super::expiry::Expiry;
 use super::preparer::{ClientWrite, NextTxn, Preparer};
 use super::role::Leader;
@@ -430,9 +431,28 @@ impl Core {
         now: Now,
         tree: &Tree,
         write: &ClientWrite<'_>,
-        origin: Option<Origin>,
+        mut origin: Option<Origin>,
     ) {
         let ClientWrite { session, cxid, .. } = *write;
+        let (equivalent, rewritten_body);
+        let mut write = write;
+        if let Some(version) = self.options.compatible_with {
+            match Downgrade::of(version, write.op, write.body) {
+                Downgrade::Unchanged => {}
+                // A `create2` that is forwarded as such may come from a newer ZooKeeper, which
+                // cannot make its reply from a `create` transaction.
+                Downgrade::Equivalent(op, body) if origin.is_some() || op == write.op => {
+                    origin.iter_mut().for_each(|origin| origin.keep_request(write.body));
+                    rewritten_body = body;
+                    equivalent = ClientWrite { op, body: &rewritten_body, ..*write };
+                    write = &equivalent;
+                }
+                Downgrade::Equivalent(..) | Downgrade::Unsupported => {
+                    let error = ErrorCode::UNIMPLEMENTED;
+                    return self.propose_error(now, session, cxid, error, origin);
+                }
+            }
+        }
         let refuses_ephemerals = self.refusal_of_ephemerals(session);
         let (preparer, next) = self.next_txn(now, session, cxid);
         let zxid = next.zxid;

@@ -1,6 +1,7 @@
 //! The core of a learner (follower or observer). Writes of its clients go to the leader in one
 //! queue. A committed transaction answers the first of them if session, cxid and content match.
 
+use super::downgrade::Downgrade;
 use super::{Awaits, Core, InFlight, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::outcome;
@@ -176,14 +177,22 @@ impl Core {
         &mut self,
         body: Bytes,
         identities: Option<Identities>,
-        origin: Origin,
+        mut origin: Origin,
         awaits: Awaits,
     ) {
+        let (op, sent) = match self.downgrade_for_leader(origin.op, &body) {
+            Downgrade::Unchanged => (origin.op, body.clone()),
+            Downgrade::Equivalent(op, equivalent) => {
+                origin.keep_request(&body);
+                (op, equivalent.into_owned().into())
+            }
+            Downgrade::Unsupported => return self.answer(ErrorCode::UNIMPLEMENTED, origin),
+        };
         let auth = identities.as_ref().map(|all| {
             all.iter().map(|one| (one.scheme.to_string(), one.id.to_string())).collect()
         });
         let cxid = self.cxid_of(origin.connection, origin.xid);
-        self.zab.request(origin.session, cxid, origin.op, body.clone(), auth);
+        self.zab.request(origin.session, cxid, op, sent, auth);
         self.in_flight.push_back(InFlight {
             body,
             identities,

@@ -30,6 +30,7 @@
 
 mod clients;
 mod cxids;
+mod downgrade;
 mod encoder;
 mod ephemerals;
 mod expiry;

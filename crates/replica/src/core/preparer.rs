@@ -230,7 +230,10 @@ impl Preparer {
         path: &str,
         max_never_used_ms: i64,
     ) -> Option<Bytes> {
-        self.begin(next, OpCode::DELETE_CONTAINER);
+        // A `delete` has the same record and the same effect.
+        let op = OpCode::DELETE_CONTAINER;
+        let is_known = next.options.compatible_with.is_none_or(|version| version.has_txn(op));
+        self.begin(next, if is_known { op } else { OpCode::DELETE });
         self.preparation(next, tree, &mut 0).reap(path, max_never_used_ms).ok()?;
         self.finish(next, usize::MAX)
     }

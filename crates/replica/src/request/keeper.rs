@@ -108,7 +108,7 @@ impl<'a> KeeperWrite<'a> {
 }
 
 impl<'a> Part<'a> {
-    fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Self, JuteError> {
+    pub(crate) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Self, JuteError> {
         // The error of a part that is not allowed, as the decoder of replies has it.
         let not_allowed = JuteError::UnreasonableLength(op.0);
         Ok(match op {

@@ -519,6 +519,7 @@ fn member(
         },
         digest_enabled: true,
         close_session_txn: true,
+        compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions,
         read_only_after_ms: None,

@@ -105,6 +105,9 @@ impl Following {
         if let Some(config) = shared.reconfiguration(&payload) {
             shared.note_proposed(config);
         }
+        if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
+            shared.newer_txn.get_or_insert(zxid);
+        }
         shared.append(zxid, payload);
         Ok(())
     }

@@ -54,14 +54,24 @@ impl Following {
                 if packet.zxid > self.reported || packet.zxid.0 < 0 {
                     return Err("the leader cuts what we do not have");
                 }
+                // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A
+                // leader on ZooKeeper 3.4 finds no such transaction, and cuts back to the one
+                // before it. It lacks nothing, but the snapshot here cannot be truncated.
+                let cuts_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
+                let committed = shared.history.last_committed_on_disk();
+                if !self.is_upstream_ours
+                    && (cuts_snapshot(self.reported)
+                        || committed.is_some_and(|committed| cuts_snapshot(committed.zxid)))
+                {
+                    info!("Cannot truncate to {}: asking for a snapshot", packet.zxid);
+                    self.ask_for_snapshot(now_ms, shared);
+                    return Ok(());
+                }
                 // `committed-stays`, also under a Java leader, which has not compared the
                 // histories. Observers are exempt: an observer master may be behind the one that
                 // has fed this observer before.
                 if !self.is_observer
-                    && shared
-                        .history
-                        .last_committed_on_disk()
-                        .is_some_and(|committed| committed.zxid > packet.zxid)
+                    && committed.is_some_and(|committed| committed.zxid > packet.zxid)
                 {
                     self.check_committed(shared, Answer::Lacks)?;
                 }
@@ -231,6 +241,8 @@ impl Following {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
         self.cut_tail(shared);
+        // Every later release sends its configuration here.
+        shared.is_upstream_3_4 = !self.is_upstream_ours && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {
             shared.adopt_proposed(config.clone());

@@ -9,6 +9,7 @@ use crate::packet::{Packet, PacketKind, RequestData};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of};
 use bytes::Bytes;
+use oxkeeper_proto::ZooKeeperVersion::V3_4;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
 
 /// A configuration that is proposed and not committed.
@@ -48,6 +49,12 @@ impl Leading {
             let [_, least, most] = self.proposal_sizes.unwrap_or([size; 3]);
             self.proposal_sizes = Some([size, least.min(size), most.max(size)]);
             shared.counts.proposals += 1;
+        }
+        // 3.4 would acknowledge a multi with an unknown part, and apply only some of it.
+        while let Some(at) = self.learners.iter().position(|learner| {
+            learner.is_3_4 && learner.gets_broadcasts() && !V3_4.can_read(&payload)
+        }) {
+            self.learners.close_too_old(now_ms, shared, at, zxid);
         }
         for learner in self.learners.iter_mut().filter(|l| l.gets_broadcasts() && !l.is_observer) {
             learner.unacknowledged.sent(now_ms, zxid);

@@ -160,7 +160,7 @@ impl Leading {
         learner.stage = Stage::Promised;
         learner.was_member |= learner.past.is_none() && current > 0;
         if self.phase != Phase::Promises {
-            self.catch_up(now_ms, shared, at);
+            self.catch_up_promised(now_ms, shared);
             return Ok(());
         }
         // -1 is the answer of a server whose promise does not count.
@@ -247,9 +247,19 @@ impl Leading {
             "Epoch {:x} is promised by a quorum; its history ends with {}",
             self.epoch, self.initial
         );
-        while let Some(at) =
-            self.learners.iter().position(|learner| learner.stage == Stage::Promised)
-        {
+        self.catch_up_promised(now_ms, shared);
+    }
+
+    /// Begins the catch-up of the learners that wait for it, except those that keep failing and
+    /// whose delay has not passed.
+    pub(super) fn catch_up_promised(&mut self, now_ms: u64, shared: &mut Shared) {
+        if matches!(self.phase, Phase::Discovery | Phase::Promises) {
+            return;
+        }
+        while let Some(at) = self.learners.iter().position(|learner| {
+            learner.stage == Stage::Promised
+                && shared.failing_learners.retry_ms(learner).is_none_or(|at_ms| now_ms >= at_ms)
+        }) {
             self.catch_up(now_ms, shared, at);
         }
     }
@@ -279,6 +289,7 @@ impl Leading {
         self.learners[at].stage = Stage::CaughtUp;
         self.learners[at].unacknowledged.restart(now_ms);
         shared.applicants.remove(&self.learners[at].sid);
+        shared.failing_learners.note_success(self.learners[at].sid);
         if self.is_established() {
             self.update_leases(now_ms, shared);
             self.up_to_date(now_ms, shared, at);

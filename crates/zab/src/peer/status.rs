@@ -3,11 +3,13 @@
 use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
 use crate::config::Config;
 use crate::feeding::Feeding;
+use crate::old_learners::SyncFailures;
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
 use crate::vitals::Vitals;
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{Standing, Zxid};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Peer {
@@ -57,6 +59,23 @@ impl Peer {
     /// master between them all know, in the present or last role. They cannot change within a role.
     pub fn keeper_features(&self) -> Features {
         self.shared.keeper_features
+    }
+
+    /// Whether the leader that this learner has joined last runs ZooKeeper 3.4.
+    #[inline]
+    pub fn is_upstream_3_4(&self) -> bool {
+        self.shared.is_upstream_3_4
+    }
+
+    /// The learners on ZooKeeper whose last catch-up with this server has failed.
+    pub fn sync_failures(&self) -> &BTreeMap<Sid, SyncFailures> {
+        self.shared.failing_learners.all()
+    }
+
+    /// The first transaction since the start that a leader has sent although the version in
+    /// [`crate::PeerOptions::compatible_with`] cannot read it.
+    pub fn newer_txn(&self) -> Option<Zxid> {
+        self.shared.newer_txn
     }
 
     /// Returns by which link a leader knows the member at the other end of `link`: the first one in

@@ -1,0 +1,54 @@
+//! Findings about older ZooKeeper versions: members that cannot follow, and data that the version
+//! in `oxkeeper.compatibleWith` cannot read.
+
+use super::{ASKS_AGAIN_MS, Draft};
+use crate::health::{EnsembleFacts, Facts, Kind, Severity};
+use oxkeeper_zab::{Role, Sid};
+
+/// Reports a member on ZooKeeper that runs, and whose catch-up keeps failing.
+pub(super) fn incompatible_member(
+    facts: &Facts,
+    ensemble: &EnsembleFacts,
+    sid: Sid,
+) -> Option<Draft> {
+    let failures = ensemble.sync_failures.get(&sid)?;
+    let is_current = facts.now.mono_ms < failures.retry_ms()? + ASKS_AGAIN_MS
+        && ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected)
+        && (ensemble.role == Role::Leading || !facts.service.is_serving);
+    let (program, version) = match failures.is_3_4 {
+        true => ("ZooKeeper 3.4", "3.4"),
+        false => ("ZooKeeper", "<its version>"),
+    };
+    let what = format!("server {sid} runs {program} and cannot follow: its catch-up keeps failing");
+    let remedy = format!(
+        "set oxkeeper.compatibleWith={version} on all Oxkeeper members and restart them. If it is \
+         set, see the logs of this server and of server {sid}"
+    );
+    is_current
+        .then(|| Draft::new(Kind::MemberIncompatible, Severity::Warning, what, remedy).of(sid))
+}
+
+pub(super) fn newer_data(facts: &Facts) -> impl Iterator<Item = Draft> {
+    let draft = |subject: &str, what: String, remedy: &str| Draft {
+        subject: subject.to_owned(),
+        ..Draft::new(Kind::NewerData, Severity::Warning, what, remedy)
+    };
+    let znodes = facts.has_newer_znodes.then(|| {
+        draft(
+            "znodes",
+            "the tree has container or TTL znodes, which ZooKeeper 3.4 would delete".to_owned(),
+            "replace them with persistent znodes before a rollback; the log names one at each start",
+        )
+    });
+    let txn = facts.ensemble.as_ref().and_then(|ensemble| ensemble.newer_txn).map(|zxid| {
+        draft(
+            "log",
+            format!(
+                "the leader has sent transaction {zxid}, which the version in \
+                 oxkeeper.compatibleWith cannot read"
+            ),
+            "set the option on all Oxkeeper members, then restart this one before a rollback",
+        )
+    });
+    znodes.into_iter().chain(txn)
+}

@@ -1,0 +1,99 @@
+//! Learners on an older ZooKeeper, which may be unable to read what this server has logged.
+//!
+//! Such a learner fails during its catch-up, reconnects within milliseconds and fails again. So
+//! the leader counts these failures, delays the next attempt, and reports the learner.
+
+use crate::learner::Learner;
+use crate::quorum::Sid;
+use oxkeeper_proto::ZooKeeperVersion;
+use std::collections::BTreeMap;
+
+/// Failures in a row from which a learner is delayed and reported. Fewer also happen when a
+/// learner is restarted.
+const FAILURE_THRESHOLD: u32 = 3;
+/// The first delay. It doubles with each further failure.
+const MIN_DELAY_MS: u64 = 1_000;
+const MAX_DELAY_MS: u64 = 60_000;
+/// Bounds the table, since a server outside the configuration can claim any server id.
+const MAX_LEARNERS: usize = 1024;
+
+/// The version that a learner on ZooKeeper is known or configured to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OldReader {
+    /// It is sent only transactions that this version can read.
+    pub version: ZooKeeperVersion,
+    /// Whether a snapshot replaces transactions that it cannot read. That helps only if
+    /// `oxkeeper.compatibleWith` prevents further ones; otherwise the learner is refused.
+    pub may_snap: bool,
+}
+
+impl OldReader {
+    /// Only 3.4 can be recognized on the wire. Later releases are taken for the configured one.
+    pub(crate) fn of(learner: &Learner, compatible_with: Option<ZooKeeperVersion>) -> Option<Self> {
+        let version = if learner.is_3_4 { Some(ZooKeeperVersion::V3_4) } else { compatible_with };
+        let version = version.filter(|_| !learner.is_ours)?;
+        Some(Self { version, may_snap: compatible_with == Some(version) })
+    }
+}
+
+/// The consecutive failures of one learner on ZooKeeper.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SyncFailures {
+    /// Their number.
+    pub count: u32,
+    /// When the last one happened, milliseconds.
+    pub last_ms: u64,
+    /// Whether the learner runs ZooKeeper 3.4.
+    pub is_3_4: bool,
+}
+
+impl SyncFailures {
+    /// Returns when the next attempt is allowed, if the failures are persistent.
+    pub fn retry_ms(&self) -> Option<u64> {
+        let doublings = self.count.checked_sub(FAILURE_THRESHOLD)?;
+        Some(self.last_ms + (MIN_DELAY_MS << doublings.min(16)).min(MAX_DELAY_MS))
+    }
+}
+
+/// The learners on ZooKeeper whose last catch-up has failed. It outlasts a term, since a leader
+/// that needs them for its quorum is elected again and again.
+#[derive(Debug, Default)]
+pub(crate) struct FailingLearners(BTreeMap<Sid, SyncFailures>);
+
+impl FailingLearners {
+    pub fn note_failure(&mut self, now_ms: u64, learner: &Learner) {
+        let has_room = self.0.len() < MAX_LEARNERS || self.0.contains_key(&learner.sid);
+        if has_room && !learner.is_ours {
+            let failures = self.0.entry(learner.sid).or_default();
+            let count = failures.count.saturating_add(1);
+            *failures = SyncFailures { count, last_ms: now_ms, is_3_4: learner.is_3_4 };
+        }
+    }
+
+    pub fn note_success(&mut self, sid: Sid) {
+        self.0.remove(&sid);
+    }
+
+    /// Returns when the next catch-up of a learner may begin, if its failures are persistent.
+    pub fn retry_ms(&self, learner: &Learner) -> Option<u64> {
+        self.0.get(&learner.sid).filter(|_| !learner.is_ours)?.retry_ms()
+    }
+
+    pub fn all(&self) -> &BTreeMap<Sid, SyncFailures> {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_begins_at_the_third_failure_and_doubles_up_to_a_minute() {
+        let retry_ms = |count| SyncFailures { count, last_ms: 5, is_3_4: false }.retry_ms();
+        assert_eq!(
+            [1, 2, 3, 4, 9, u32::MAX].map(retry_ms),
+            [None, None, Some(1_005), Some(2_005), Some(60_005), Some(60_005)]
+        );
+    }
+}
