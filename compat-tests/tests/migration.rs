@@ -141,6 +141,14 @@ fn logs_without_a_snapshot_need_a_setting() {
     let mut server = Server::prepare(Oxkeeper, &options, &directory.path);
     assert_outcome(preflight(&server), 0, "1 transactions");
     server.restart();
+    server.terminate();
+
+    // A dataLogDir was added, and the logs were not moved.
+    fs::create_dir_all(directory.path.join("logs/version-2")).unwrap();
+    let mut server =
+        Server::spawn_in(Oxkeeper, &options.line("dataLogDir", "logs"), &directory.path);
+    assert_eq!(server.wait_for_exit().code(), Some(3));
+    assert_outcome(preflight(&server), 3, "Snapshot directory has log files");
 }
 
 #[test]

@@ -100,6 +100,9 @@ pub fn check(
 
 /// Returns the release of the ZooKeeper server on the client port of a standalone configuration.
 pub fn standalone_release(config: &ServerConfig) -> Option<Release> {
+    if config.security.is_secure_only {
+        return None;
+    }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
     let srvr = words::ask(&host, config.clients.client_port, "srvr", survey::TIMEOUT).ok()?;

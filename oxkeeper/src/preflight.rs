@@ -307,7 +307,7 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
 /// `snapshot.trust.empty`.
 fn check_layout(report: &mut Report, places: &Directories, trusts_logs: bool) {
     if let Err(error) = check_places(&RealDisk::shared(), places) {
-        return report.bad(EXIT_UNEXPECTED_ERROR, &error.to_string());
+        return report.bad(code_of(EXIT_UNABLE_TO_ACCESS_DATADIR), &error.to_string());
     }
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
     let has_logs = list(&places.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());

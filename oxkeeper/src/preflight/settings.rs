@@ -97,7 +97,16 @@ fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
              so it would take effect on this member only"
         )
     });
-    changed.chain(ignored).collect()
+    let is_too_strict = config.compatible_with == Some(ZooKeeperVersion::V3_4)
+        && config.ensemble.is_some()
+        && release >= Release(3, 5, 0);
+    let too_strict = is_too_strict.then(|| {
+        format!(
+            "oxkeeper.compatibleWith=3.4 is older than ZooKeeper {release}, whose clients would get \
+             Unimplemented for create2 under an Oxkeeper leader: name the version that runs"
+        )
+    });
+    changed.chain(ignored).chain(too_strict).collect()
 }
 
 /// Returns the active options that all members must support, each with its first release.
@@ -177,6 +186,14 @@ mod tests {
                 advice.iter().map(|text| heading(text).strip_prefix("set ").unwrap()).collect();
             assert_eq!(warnings(&load(&lines.join("\n")), release), [""; 0], "{release}");
         }
+    }
+
+    #[test]
+    fn the_rules_of_3_4_are_too_strict_beside_later_releases() {
+        let config =
+            load("admin.enableServer=false\n4lw.commands.whitelist=*\noxkeeper.compatibleWith=3.4");
+        let counts = [Release(3, 4, 14), Release(3, 5, 10)].map(|it| warnings(&config, it).len());
+        assert_eq!(counts, [0, 1]);
     }
 
     #[test]

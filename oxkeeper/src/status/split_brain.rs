@@ -167,7 +167,7 @@ impl<'a> Servers<'a> {
         let is_elsewhere = line.is_up
             || (self.views.iter().filter(|view| view.role != Role::Standalone))
                 .any(|member| self.is_line_of(lister, id, line, member));
-        !is_elsewhere && (has_usual_port || (!is_alone && server.has_epoch))
+        !is_elsewhere && (has_usual_port || (!is_alone && server.was_member))
     }
 
     /// Whether a line of `lister` names the machine on which `server` was asked.
@@ -218,7 +218,7 @@ mod tests {
         };
         let (host, port) = crate::words::address(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();
-        View { host, port, role, has_epoch: role != Standalone, id, members }
+        View { host, port, role, was_member: role != Standalone, id, members }
     }
 
     fn alone(address: &str) -> View {
@@ -247,7 +247,7 @@ mod tests {
             vec![view("a:2181", Leader, Some(1), with_ports), alone("a:2183")],
             vec![
                 view("a", Leader, Some(1), ONE_MACHINE),
-                View { has_epoch: true, ..alone("a:2183") },
+                View { was_member: true, ..alone("a:2183") },
             ],
             vec![view("a", Leader, Some(1), THREE), view("c", Leader, Some(3), THREE)],
             vec![

@@ -4,6 +4,7 @@
 use crate::members::survey;
 use crate::words;
 use oxkeeper_driver::Security;
+use oxkeeper_monitor::health::Kind;
 use oxkeeper_zab::Member;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -37,8 +38,8 @@ pub struct View {
     pub host: String,
     pub port: u16,
     pub role: Role,
-    /// Whether its zxid has an epoch, which only an ensemble's transactions usually have.
-    pub has_epoch: bool,
+    /// Whether its data seem to be a member's: it says so, or its zxid has an epoch.
+    pub was_member: bool,
     /// Its server id, if it tells it.
     pub id: Option<i64>,
     /// Its members by id; empty if it does not tell them.
@@ -51,6 +52,7 @@ impl View {
     pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
         let health: Value = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let listed = || health["members"].as_array().into_iter().flatten();
+        let mut findings = health["findings"].as_array().into_iter().flatten();
         let leader = health["leader"].as_i64();
         let role = match words::value(srvr, "Mode")? {
             "standalone" => Role::Standalone,
@@ -66,7 +68,8 @@ impl View {
             host: host.to_owned(),
             port,
             role,
-            has_epoch: zxid.is_some_and(|zxid| zxid >> 32 > 0),
+            was_member: zxid.is_some_and(|zxid| zxid >> 32 > 0)
+                || findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
             id: listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64()),
             members: listed().filter_map(listed_in_health).collect(),
         })
