@@ -16,7 +16,8 @@ use oxkeeper_testkit::{Rng, TIMEOUT, Wait, seed};
 use crate::connection::Connection;
 use crate::load::header;
 use crate::subject::{
-    Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter, free_port, workspace,
+    OldRelease, Options, Server, Subject, TemporaryDirectory, copy_directory, four_letter,
+    free_port, workspace,
 };
 use crate::wire::{Reader, Request, op, request};
 
@@ -94,6 +95,12 @@ impl Plan {
     pub fn line(mut self, key: &str, value: &str) -> Plan {
         self.options = self.options.line(key, value);
         self
+    }
+
+    /// Whether a member runs ZooKeeper 3.4.
+    fn has_3_4(&self) -> bool {
+        let mut subjects = self.voters.iter().chain(&self.observers);
+        subjects.any(|subject| matches!(subject, Subject::Old(release) if release.line() == "3.4"))
     }
 
     /// Gives the members an AdminServer.
@@ -187,8 +194,7 @@ impl Ensemble {
     /// addresses.
     fn server_lines(&self, of: usize) -> Vec<(String, String)> {
         // ZooKeeper 3.4 cannot parse a client address in these lines.
-        let has_3_4 = (self.plan.voters.iter().chain(&self.plan.observers))
-            .any(|subject| matches!(subject, Subject::Old(release) if release.line() == "3.4"));
+        let has_3_4 = self.plan.has_3_4();
         let line = |(index, host): (usize, &Ipv4Addr)| {
             let role = if index >= self.plan.voters.len() { "observer" } else { "participant" };
             let is_dead = self.plan.has_unreachable_addresses && index != of;
@@ -595,7 +601,12 @@ impl Ensemble {
     /// # Panics
     /// At the first difference.
     pub fn assert_same_among(&self, running: &[usize]) -> usize {
-        let trees: Vec<Tree> = running.iter().map(|index| tree_of(self.address(*index))).collect();
+        let mut trees: Vec<Tree> =
+            running.iter().map(|index| tree_of(self.address(*index))).collect();
+        if self.plan.has_3_4() {
+            // It has the child `config` on 3.4 only after a snapshot from a later version.
+            trees.iter_mut().for_each(|tree| drop(tree.remove("/zookeeper")));
+        }
         for (index, tree) in running.iter().zip(&trees).skip(1) {
             if let Some(difference) = difference(&trees[0], tree) {
                 panic!(
@@ -616,7 +627,12 @@ impl Ensemble {
                 mismatches.extend(self.monitor(index).get("digest_mismatches_count").cloned());
             }
             // Each server keeps the digests of recent zxids that are a multiple of 128.
-            for line in four_letter(self.address(index), b"hash").unwrap_or_default().lines() {
+            let has_digests = !matches!(
+                self.members[index].server.subject,
+                Subject::Old(release) if release < OldRelease::V3_6_4
+            );
+            let hashes = has_digests.then(|| four_letter(self.address(index), b"hash").ok());
+            for line in hashes.flatten().unwrap_or_default().lines() {
                 let (zxid, digest) =
                     line.split_once(": ").unwrap_or_else(|| panic!("hash: {line:?}"));
                 digests.entry(zxid.to_owned()).or_default().insert(digest.to_owned());

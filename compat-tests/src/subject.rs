@@ -322,6 +322,8 @@ impl Server {
             }
             if matches!(self.subject, Subject::Old(_)) {
                 command.arg("-Dlog4j.configuration=log4j-old-releases.properties");
+                // They read the Kerberos realm from a class that Java 17 does not export.
+                command.arg("--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED");
             }
             let main = if self.subject != Subject::Java39 {
                 class_path += &format!(":{}", waking_main::directory().display());

@@ -132,7 +132,7 @@ fn survive_kills(name: &str, mixture: &Mixture) {
 
 #[test]
 fn mixtures_lose_no_write() {
-    run_cases("mixture", mixtures(), 4, |name, mixture| survive_kills(name, &mixture));
+    run_cases("mixture", mixtures(), 3, |name, mixture| survive_kills(name, &mixture));
 }
 
 #[test]
@@ -313,7 +313,7 @@ fn synchronise_former_leader(name: &str, need: &Need) {
 
 #[test]
 fn every_synchronisation_in_every_direction() {
-    run_cases("synchronisation", needs(), 6, |name, need| satisfy(name, &need));
+    run_cases("synchronisation", needs(), 5, |name, need| satisfy(name, &need));
 }
 
 /// Returns the digests that a server lists, by zxid.

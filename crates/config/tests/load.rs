@@ -452,6 +452,40 @@ fn the_cause_is_told_however_the_file_was_saved() {
 }
 
 #[test]
+fn an_old_version_turns_off_what_it_lacks() {
+    let lines = "snapshot.compression.method=gz\nreconfigEnabled=true\ndigest.enabled=false\n";
+    // Compression, paths in closeSession, reconfig, the last zxid in snapshots; the extra size.
+    for (version, expected, extra_bytes, warned) in [
+        ("3.4", [false, false, false, false], 1024, 2),
+        ("3.5", [false, false, true, false], 1024, 1),
+        ("3.6", [true, true, true, false], 1_048_575, 0),
+        ("3.9", [true, true, true, true], 1_048_575, 0),
+    ] {
+        let lines = format!("{lines}oxkeeper.compatibleWith={version}");
+        let config = config(&lines, "");
+        let is_on = [
+            config.storage.snapshot_compression == SnapshotCompression::Gzip,
+            config.nodes.close_session_txn_enabled,
+            config.reconfig_enabled,
+            config.storage.serialize_last_processed_zxid,
+        ];
+        assert_eq!(is_on, expected, "{version}");
+        assert_eq!(config.core_options().max_length, 1_048_575 + extra_bytes, "{version}");
+        let warnings = warnings(&lines, "");
+        let ignored =
+            warnings.iter().filter(|it| it.contains("because of oxkeeper.compatibleWith"));
+        assert_eq!(ignored.count(), warned, "{warnings:?}");
+    }
+    for (lines, message) in [
+        ("oxkeeper.compatibleWith=3.3", "3.4, 3.5"),
+        ("oxkeeper.compatibleWith=3.5\nmultiAddress.enabled=true", "needs ZooKeeper 3.6"),
+    ] {
+        let error = load(lines, "").unwrap_err();
+        assert!(error.exit_code == 2 && error.message.contains(message), "{error}");
+    }
+}
+
+#[test]
 fn a_member_without_a_port_for_clients_is_warned_of() {
     let loaded =
         member("1", "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6", &[])

@@ -102,10 +102,12 @@ pub static JAVA_3_4: Need = Need {
     fetch: || fetch_old_release("3.4.14"),
     ..Need::packages("java-3.4", &[])
 };
-/// The servers of all old releases in `compat-tests/src/subject.rs`.
+/// The old releases in `compat-tests/src/subject.rs`.
+pub const OLD_RELEASES: [&str; 5] = ["3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"];
+/// Their servers.
 pub static OLD_JAVA: Need = Need {
-    builds_on: &[&JAVA_3_4],
-    fetch: || ["3.4.6", "3.5.10", "3.6.4", "3.7.2"].into_iter().try_for_each(fetch_old_release),
+    builds_on: &[&JAVA],
+    fetch: || OLD_RELEASES.into_iter().try_for_each(fetch_old_release),
     ..Need::packages("old-java", &[])
 };
 /// The Java clients of 3.8 and 3.9, and Curator.

@@ -7,9 +7,9 @@ use super::checks::{BUILDS, C_LIBRARY, DEBUG_BUILD, RELEASE_BUILD};
 use super::step::{Lane, Programs, Scope, Step};
 use crate::clients::target;
 use crate::prerequisites::{
-    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_CLIENTS,
-    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE, PROMETHEUS,
-    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
+    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_3_4,
+    JAVA_CLIENTS, KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE,
+    PROMETHEUS, RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
 };
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
@@ -93,6 +93,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("memory", &[&JAVA], &[]),
     ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
     ("mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
+    ("old_versions", &[&JAVA_3_4, &PORCUPINE], &[Sequential, Patient]),
     ("on_call", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
     ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
     ("past", &[&JAVA], &[Patient]),

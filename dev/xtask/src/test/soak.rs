@@ -8,7 +8,9 @@ use std::path::Path;
 use super::step::{Programs, Scope, Step};
 use super::{black_box, checks, runner};
 use crate::clients::target;
-use crate::prerequisites::{ARM64, COMPILERS, HBASE, HELM, KAFKA, MICROMAMBA, MUSL, Need, XFS};
+use crate::prerequisites::{
+    ARM64, COMPILERS, HBASE, HELM, KAFKA, KDC, MICROMAMBA, MUSL, Need, OLD_JAVA, OLD_RELEASES, XFS,
+};
 use crate::processor::Processor;
 
 const LIMIT_MINUTES: u64 = 12 * 60;
@@ -41,6 +43,9 @@ const REBUILDING: &[(&str, &str)] = &[
     ("static program", "the_static_program"),
     (ARM64_PACKAGES, "arm64::"),
 ];
+
+/// The file that has a step for each old release of ZooKeeper.
+const OLD_VERSIONS: &str = "old_versions";
 
 const ARM64_BUILD: &str = "arm64 build";
 const ARM64_PACKAGES: &str = "arm64 packages";
@@ -108,7 +113,11 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             .env("OXKEEPER_CASES", "all"),
         Step::xtask("fuzz", &["fuzz", "--seconds", "120", "--seed", &seed]).needs(&[&COMPILERS]),
     ];
-    for file in black_box::files(root)? {
+    steps.extend(OLD_RELEASES.map(|release| {
+        let step = black_box::step(OLD_VERSIONS, Scope::Package).env("OXKEEPER_CASES", release);
+        Step { name: format!("ZooKeeper {release}"), ..step.needs(&[&OLD_JAVA, &KDC]) }
+    }));
+    for file in black_box::files(root)?.into_iter().filter(|file| file != OLD_VERSIONS) {
         let mut step = long(black_box::step(&file, Scope::Package)).args(&["--include-ignored"]);
         for (_, word, need) in OPTIONAL.iter().filter(|(of, ..)| *of == file) {
             step = step.args(&["--skip", word]);
