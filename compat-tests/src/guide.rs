@@ -44,6 +44,10 @@ pub struct Machine {
 }
 
 impl Machine {
+    fn pid_file(&self) -> PathBuf {
+        self.directory.join("data/zookeeper_server.pid")
+    }
+
     fn srvr(&self) -> String {
         four_letter(self.address, b"srvr").unwrap_or_default()
     }
@@ -51,7 +55,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        if let Ok(id) = fs::read_to_string(self.directory.join("data/zookeeper_server.pid")) {
+        if let Ok(id) = fs::read_to_string(self.pid_file()) {
             let _ = Command::new("kill").args(["-KILL", id.trim()]).status();
         }
     }
@@ -136,6 +140,7 @@ impl Site {
         command
             .args([BLOCK_LIMIT, "bash", "-e", "-c", block])
             .env("ZOOCFGDIR", &machine.directory)
+            .env("ZOOPIDFILE", machine.pid_file())
             .env("OLD", self.directory.path.join("old"))
             .env("NEW", new)
             .env("VERSION", self.version)
