@@ -52,6 +52,7 @@ use std::path::{Path, PathBuf};
 pub use build::{ClientPort, Outline, PortSource, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
+pub use oxkeeper_proto::ZooKeeperVersion;
 pub use secrets::{is_secret, shown, shown_key};
 
 use crate::four_letter::Whitelist;
@@ -428,6 +429,8 @@ pub struct ServerConfig {
     pub read_only_mode_enabled: bool,
     /// reconfigEnabled.
     pub reconfig_enabled: bool,
+    /// oxkeeper.compatibleWith; `None`: nothing is restricted.
+    pub compatible_with: Option<ZooKeeperVersion>,
     /// jute.maxbuffer.
     pub jute_max_buffer_bytes: u32,
     /// jute.maxbuffer.extrasize, at least 1024.
@@ -451,6 +454,14 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// Returns the id in `myid` if this is a standalone server on the data directory of a member.
+    /// `myid` alone proves nothing, since container images write it for every server.
+    #[must_use]
+    pub fn former_member(&self) -> Option<i64> {
+        self.my_id
+            .filter(|_| self.ensemble.is_none() && self.snap_dir().join("currentEpoch").exists())
+    }
+
     /// Returns the address for clients; by default the IPv6 wildcard, which includes IPv4.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {

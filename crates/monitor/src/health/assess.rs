@@ -2,6 +2,7 @@
 
 mod joining;
 mod limits;
+mod versions;
 
 use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
 use super::units::duration;
@@ -23,6 +24,17 @@ pub const MISFIT_REMEDY: &str = "issue it again with this host in its subjectAlt
 #[must_use]
 pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
     format!("the certificate {subject:?} of the member at {host} does not name that host")
+}
+
+/// What to do about a standalone server on a member's files.
+pub const MEMBER_FILES_REMEDY: &str = "if its ensemble still exists, stop this server: its writes \
+                                       are not replicated (docs/troubleshooting.md#split-brain). \
+                                       Otherwise delete the file myid and reload the server";
+
+/// Says that a standalone server has the files of this member.
+#[must_use]
+pub fn member_files_text(my_id: i64) -> String {
+    format!("the server is standalone, but its data directory is that of ensemble member {my_id}")
 }
 
 /// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal.
@@ -115,6 +127,9 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(stall);
     let headroom = past.trends.headroom(now.mono_ms, &facts.usages);
     drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
+    drafts.extend(facts.former_member.map(|id| {
+        Draft::new(Kind::MemberFiles, Severity::Warning, member_files_text(id), MEMBER_FILES_REMEDY)
+    }));
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
@@ -135,6 +150,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         let what = keeper::text(&facts.keeper_marks);
         drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, keeper::REMEDY));
     }
+    drafts.extend(versions::newer_data(facts));
     drafts.extend(terms(facts));
     // Without a quorum its finding names the missing ones.
     drafts.extend(
@@ -540,7 +556,12 @@ fn others(
     for member in members.iter().filter(|member| !member.is_self) {
         let (sid, address) = (member.sid, &member.address);
         let missing_ms = (facts.now.wall_ms - member.since_ms).unsigned_abs();
-        if member.presence == Presence::Missing && has_quorum && missing_ms >= patience_ms(facts) {
+        if let Some(incompatible) = versions::incompatible_member(facts, ensemble, sid) {
+            drafts.push(incompatible);
+        } else if member.presence == Presence::Missing
+            && has_quorum
+            && missing_ms >= patience_ms(facts)
+        {
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
             drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
         }
@@ -608,6 +629,7 @@ mod tests {
                 ..ServiceFacts::default()
             },
             ensemble: None,
+            former_member: None,
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,
@@ -621,6 +643,7 @@ mod tests {
             misfits: Vec::new(),
             dropped: Vec::new(),
             keeper_marks: Vec::new(),
+            has_newer_znodes: false,
         }
     }
 
@@ -662,6 +685,8 @@ mod tests {
                 Vec::new()
             },
             applicants: BTreeMap::new(),
+            sync_failures: BTreeMap::new(),
+            newer_txn: None,
             waiting: (role == Role::Looking)
                 .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
             is_stalled: false,

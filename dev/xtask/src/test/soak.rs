@@ -8,7 +8,9 @@ use std::path::Path;
 use super::step::{Programs, Scope, Step};
 use super::{black_box, checks, runner};
 use crate::clients::target;
-use crate::prerequisites::{ARM64, COMPILERS, HBASE, HELM, KAFKA, MICROMAMBA, MUSL, Need, XFS};
+use crate::prerequisites::{
+    ARM64, COMPILERS, HBASE, HELM, KAFKA, KDC, MICROMAMBA, MUSL, Need, OLD_JAVA, OLD_RELEASES, XFS,
+};
 use crate::processor::Processor;
 
 const LIMIT_MINUTES: u64 = 12 * 60;
@@ -44,6 +46,10 @@ const REBUILDING: &[(&str, &str)] = &[
 
 /// The step, and a part of its test's name. It builds the packages that it runs.
 const OLD_GLIBC: &str = "old_glibc";
+
+/// The file that has a step for each old release of ZooKeeper.
+const OLD_VERSIONS: &str = "old_versions";
+
 const ARM64_BUILD: &str = "arm64 build";
 const ARM64_PACKAGES: &str = "arm64 packages";
 
@@ -110,7 +116,11 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             .env("OXKEEPER_CASES", "all"),
         Step::xtask("fuzz", &["fuzz", "--seconds", "120", "--seed", &seed]).needs(&[&COMPILERS]),
     ];
-    for file in black_box::files(root)? {
+    steps.extend(OLD_RELEASES.map(|release| {
+        let step = black_box::step(OLD_VERSIONS, Scope::Package).env("OXKEEPER_CASES", release);
+        Step { name: format!("ZooKeeper {release}"), ..step.needs(&[&OLD_JAVA, &KDC]) }
+    }));
+    for file in black_box::files(root)?.into_iter().filter(|file| file != OLD_VERSIONS) {
         let mut step = long(black_box::step(&file, Scope::Package)).args(&["--include-ignored"]);
         for (_, word, need) in OPTIONAL.iter().filter(|(of, ..)| *of == file) {
             step = step.args(&["--skip", word]);
@@ -118,6 +128,7 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
         }
         steps.push(match file.as_str() {
             "hbase" => step.needs(&[&HBASE]),
+            "migration" => step.needs(&[&OLD_JAVA]),
             "kafka" => step.needs(&[&KAFKA]),
             "kerberos_servers" => step.args(&["--skip", OLD_GLIBC]),
             "packages" => {
