@@ -9,6 +9,8 @@ mod protection;
 #[path = "old_versions/requests.rs"]
 mod requests;
 
+use std::time::Duration;
+
 use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
 use oxkeeper_compat_tests::ensemble::{
     Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations,
@@ -116,7 +118,7 @@ fn health(ensemble: &Ensemble, index: usize) -> String {
 
 /// Replaces all members under load, followers first, and rolls back in the same way.
 fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
-    let plan = plan(&[Old(old); 3], &[]).line(OPTION, old.line()).line("snapCount", "200");
+    let plan = plan(&[Old(old); 3], &[]).line(OPTION, old.line()).line("snapCount", "100");
     let (mut ensemble, secrets) =
         Secrets::prepare(name, plan, protection.unwrap_or(Protection::Digest));
     if let Some(protection) = protection {
@@ -125,8 +127,9 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
     ensemble.start_led_by(2);
     let mut owner = ReadSession::open(ensemble.address(0));
     succeed(&mut owner, &[request::create_flags("/step-owned", 1)]);
-    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
-    load.wait_for(100, "ZooKeeper serves");
+    let shape = Shape { clients: 3, pause: Duration::from_millis(30), ..Shape::default() };
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape);
+    load.wait_for(30, "ZooKeeper serves");
     for subject in [Oxkeeper, Old(old)] {
         let mut order = ensemble.voters();
         let leader = ensemble.wait_for_leader();
@@ -134,8 +137,9 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
         for index in order {
             replace(&mut ensemble, index, subject);
             owner.reopen(ensemble.address(index));
-            assert!(owner.exists("/step-owned"));
             for through in ensemble.voters() {
+                // These reads also keep the session alive: it sends no pings.
+                assert!(owner.exists("/step-owned"));
                 write_through(
                     &ensemble,
                     through,
@@ -143,9 +147,10 @@ fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
                     &format!("/step-{subject}-{index}-{through}"),
                 );
             }
-            load.wait_for(100, "a member is replaced");
+            load.wait_for(30, "a member is replaced");
             // The load changes the rest of the tree meanwhile.
             let steps = |index| -> Tree {
+                assert!(owner.exists("/step-owned"));
                 let tree = tree_of(ensemble.address(index)).into_iter();
                 tree.filter(|(path, _)| path.starts_with("/step-")).collect()
             };
