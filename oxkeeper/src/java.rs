@@ -4,6 +4,7 @@
 use crate::calendar::Local;
 use crate::{ended, output, words};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
+use oxkeeper_config::jvm;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{
     EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot,
@@ -31,15 +32,8 @@ const CLASSES: &[(&str, Class)] = &[
 
 /// Runs the class that the arguments name, if they name one.
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
-    let mut at = 0;
-    while let Some(argument) = arguments.get(at) {
-        match argument.as_str() {
-            "-cp" | "-classpath" | "--class-path" => at += 2,
-            flag if flag.starts_with('-') => at += 1,
-            _ => break,
-        }
-    }
-    let class = arguments.get(at)?.strip_prefix("org.apache.zookeeper.")?;
+    let at = jvm::main_class(arguments)?;
+    let class = arguments[at].strip_prefix(jvm::PACKAGE)?;
     if class == "ZooKeeperMain" {
         // The client's properties come before the class.
         let properties = arguments[..at].iter().filter(|flag| flag.starts_with("-D"));

@@ -3,6 +3,7 @@
 //! - `oxkeeper <subcommand> ...`: to the table in [`commands`].
 //! - `oxkeeper [-D...] [-cp ...] org.apache.zookeeper.<class> ...`: to [`java`], for scripts that
 //!   call this program in place of `java`.
+//! - `oxkeeper --preflight ...`: to [`dry_run`].
 //! - Under the name of a script of the container image: to [`container`].
 //! - Everything else, such as `oxkeeper zoo.cfg` or `oxkeeper 2181 /data`, starts a server.
 
@@ -20,6 +21,7 @@ mod calendar;
 mod certs;
 mod commands;
 mod container;
+mod dry_run;
 mod harness;
 mod history;
 mod java;
@@ -32,6 +34,7 @@ mod preflight;
 mod security;
 mod words;
 
+use oxkeeper_config::jvm;
 use oxkeeper_datadir::Failure;
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -63,6 +66,14 @@ fn main() -> ExitCode {
     if let Some(code) = commands::run(&arguments) {
         return code;
     }
+    if arguments.first().is_some_and(|first| first == dry_run::FLAG) {
+        return ended(dry_run::run(&arguments[1..]));
+    }
+    // An argument file may contain the main class. If it cannot be read, a tool must not run
+    // without its properties: the server's parser reports the error.
+    let Ok(arguments) = jvm::expand_files(arguments.clone()) else {
+        return oxkeeper_server::main(arguments);
+    };
     if let Some(code) = java::run(&arguments) {
         return code;
     }

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
-use super::rows;
 use super::table::{self, Status};
 use super::wishes::{self, Wish};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
+use super::{jvm, rows};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
 pub const USAGE: &str = "\
@@ -26,6 +26,13 @@ those of the command line win.";
 pub const FILES_OF_SCRIPTS: &[&str] = &["zookeeper-env.sh", "java.env"];
 /// The file that the scripts and the service of Debian's packages read.
 pub const FILE_OF_PACKAGES: &str = "environment";
+
+/// The origin of definitions that are arguments.
+const COMMAND_LINE: &str = "command line";
+const SERVER_CLASSES: [&str; 2] = [
+    "org.apache.zookeeper.server.quorum.QuorumPeerMain",
+    "org.apache.zookeeper.server.ZooKeeperServerMain",
+];
 
 /// The action that the command line asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,22 +66,41 @@ impl Request {
         let mut request = Self { wishes: wishes::of_environment(&variable), ..Self::default() };
         // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last of equal -D words counts.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
-            for word in split_words(&variable(name).unwrap_or_default()) {
-                match definition(&word, name) {
-                    Some(definition) => request.definitions.push(definition),
-                    None if is_unreplaced(&word) => request.notices.push(unreplaced(&word)),
-                    None => request.notices.push(Notice {
-                        level: Level::Info,
-                        // Without its value: a flag such as -javaagent:... may contain a password.
-                        message: format!(
-                            "{name}: {} is a flag of the JVM; ignored",
-                            flag_name(&word)
-                        ),
-                    }),
-                }
-            }
+            let words = split_words(&variable(name).unwrap_or_default());
+            let words = jvm::expand_files(words.clone()).unwrap_or_else(|error| {
+                let message = format!("{name}: {}", error.message);
+                request.notices.push(Notice { level: Level::Warn, message });
+                words
+            });
+            request.add_jvm_flags(&words, name);
         }
         request
+    }
+
+    /// Takes the `-D` properties from arguments for a JVM, and adds a notice for each other one.
+    fn add_jvm_flags(&mut self, flags: &[String], origin: &'static str) {
+        let prefix = if origin == COMMAND_LINE { String::new() } else { format!("{origin}: ") };
+        let mut flags = flags.iter();
+        while let Some(flag) = flags.next() {
+            if let Some(definition) = definition(flag, origin) {
+                self.definitions.push(definition);
+            } else if jvm::takes_value(flag) {
+                flags.next();
+            } else if is_unreplaced(flag) {
+                self.notices.push(unreplaced(flag));
+            } else if flag.starts_with('-') {
+                // Without its value: a flag such as -javaagent:... may contain a password.
+                let message = format!("{prefix}{} is a flag of the JVM; ignored", flag_name(flag));
+                self.notices.push(Notice { level: Level::Info, message });
+            } else {
+                // Not shown: it is often the rest of a value with a space, such as a password.
+                let message = format!(
+                    "{prefix}Ignoring a JVM argument that is not a flag; quote values that \
+                     contain spaces"
+                );
+                self.notices.push(Notice { level: Level::Warn, message });
+            }
+        }
     }
 
     /// Returns the request of a server that is started with this zoo.cfg and both variables.
@@ -85,7 +111,7 @@ impl Request {
 
     /// Adds a `-D` word of the command line.
     pub fn define(&mut self, word: &str) {
-        self.definitions.extend(definition(word, "command line"));
+        self.definitions.extend(definition(word, COMMAND_LINE));
     }
 
     /// Returns the protection that the files of the scripts ask for in properties which this
@@ -232,32 +258,35 @@ impl std::fmt::Debug for Definition {
 ///
 /// # Errors
 /// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an
-/// empty command line, which starts a server with defaults here.
+/// empty command line, which starts a server with defaults here. Exit code 1 if an argument file
+/// cannot be read.
 pub fn parse(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Invocation, ConfigError> {
     let mut request = Request::of_variables(variable);
     let mut words = Vec::new();
+    let mut arguments = jvm::expand_files(arguments.into_iter().collect())?;
+    // Scripts call this binary in place of `java`, with any flag that a JVM accepts.
+    if let Some(at) = jvm::main_class(&arguments)
+        && SERVER_CLASSES.contains(&arguments[at].as_str())
+    {
+        if let Some(invocation) = arguments[..at].iter().find_map(|flag| information(flag)) {
+            return Ok(invocation);
+        }
+        request.add_jvm_flags(&arguments[..at], COMMAND_LINE);
+        arguments.drain(..=at);
+    }
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
-        if let Some(definition) = definition(&argument, "command line") {
-            request.definitions.push(definition);
-            continue;
+        if let Some(invocation) = information(&argument) {
+            return Ok(invocation);
         }
         match argument.as_str() {
-            "--help" | "-help" | "-h" | "-?" => return Ok(Invocation::Help),
-            "--version" | "-version" | "-V" => return Ok(Invocation::Version),
-            // For scripts that call this program in place of java.
-            "-cp" | "-classpath" | "--class-path" => drop(arguments.next()),
-            "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            | "org.apache.zookeeper.server.ZooKeeperServerMain"
-                if words.is_empty() => {}
-            flag if is_jvm_flag(flag) => request.notices.push(Notice {
-                level: Level::Info,
-                message: format!("{} is a flag of the JVM; ignored", flag_name(flag)),
-            }),
-            word if is_unreplaced(word) => request.notices.push(unreplaced(word)),
+            flag if jvm::takes_value(flag) => drop(arguments.next()),
+            flag if is_jvm_flag(flag) || is_unreplaced(flag) => {
+                request.add_jvm_flags(&[argument], COMMAND_LINE);
+            }
             flag if flag.starts_with('-') && flag.parse::<i64>().is_err() => {
                 return Err(usage(&format!("unknown option {}", flag_name(flag))));
             }
@@ -274,6 +303,14 @@ pub fn parse(
         count => return Err(usage(&format!("{count} arguments are too many"))),
     };
     Ok(Invocation::Serve(request))
+}
+
+fn information(flag: &str) -> Option<Invocation> {
+    match flag {
+        "--help" | "-help" | "-h" | "-?" => Some(Invocation::Help),
+        "--version" | "-version" | "-V" => Some(Invocation::Version),
+        _ => None,
+    }
 }
 
 /// Returns the error for a wrong invocation: the reason and the usage.
@@ -342,11 +379,14 @@ fn unreplaced(word: &str) -> Notice {
     Notice { level: Level::Warn, message }
 }
 
+/// Recognises common JVM flags on a command line without a main class. Other flags are rejected
+/// there, so that a misspelled option does not start a server.
 fn is_jvm_flag(word: &str) -> bool {
-    ["-X", "-ea", "-da", "-esa", "-dsa", "-javaagent:", "-agentlib:", "-agentpath:", "--add-"]
+    ["-X", "-ea", "-da", "-esa", "-dsa", "-javaagent:", "-agent", "-verbose:", "--add-"]
         .iter()
         .any(|beginning| word.starts_with(beginning))
         || matches!(word, "-server" | "-client")
+        || definition(word, COMMAND_LINE).is_some()
 }
 
 /// Returns a flag without its value.
@@ -448,6 +488,29 @@ mod tests {
             assert_eq!(error.exit_code, 2, "{wrong:?}");
             assert!(error.message.contains("Usage: "), "{}", error.message);
         }
+    }
+
+    #[test]
+    fn any_flag_before_the_main_class_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("flags");
+        fs::write(&file, "-verbose:gc\n-Dc=d\n").unwrap();
+        let flags = format!(
+            "-verbose -d64 -showversion --enable-preview --illegal-access=permit -Da=b \
+             --add-opens java.base/java.lang=ALL-UNNAMED -p mods -enableassertions:org... @{}",
+            file.display()
+        );
+        let arguments: Vec<&str> = flags.split(' ').chain([SERVER_CLASSES[0], "z.cfg"]).collect();
+        for request in [serve(&arguments, "", ""), serve(&["z.cfg"], &flags, "")] {
+            let request = request.unwrap();
+            let keys: Vec<&str> = request.definitions.iter().map(|one| &*one.key).collect();
+            assert_eq!((&request.source, keys), (&Source::File("z.cfg".into()), vec!["a", "c"]));
+            assert!(request.notices.iter().all(|notice| notice.level == Level::Info));
+        }
+        let request = serve(&["-Dpassword=a", "hunter2", SERVER_CLASSES[1], "z.cfg"], "", "");
+        let [notice] = &request.unwrap().notices[..] else { panic!("one notice is expected") };
+        assert!(notice.level == Level::Warn && !notice.message.contains("hunter2"), "{notice:?}");
+        assert_eq!(serve(&[SERVER_CLASSES[0], "-d64", "z.cfg"], "", "").unwrap_err().exit_code, 2);
     }
 
     #[test]

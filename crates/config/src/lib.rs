@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`args`] | the command line |
+//! | [`args`], [`jvm`] | the command line, and the part of it that is meant for a JVM |
 //! | [`table`], [`value`] | all options, and the kinds of their values |
 //! | `rows`, `key` | the definition of each option, and the constants by which code names it |
 //! | `manual` | renders `docs/configuration.md` |
@@ -32,6 +32,7 @@ pub mod dynamic;
 pub mod ensemble;
 pub mod environment;
 pub mod four_letter;
+pub mod jvm;
 mod key;
 mod legible;
 mod manual;
@@ -575,7 +576,16 @@ fn probe_writable(directory: &Path) -> io::Result<()> {
     if !directory.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
-    Ok(rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
+    rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK).map_err(|errno| {
+        let error = io::Error::from(errno);
+        match error.kind() {
+            kind @ io::ErrorKind::ReadOnlyFilesystem => io::Error::new(
+                kind,
+                format!("{error}; under systemd, add it to ReadWritePaths= of the unit"),
+            ),
+            _ => error,
+        }
+    })
 }
 
 fn holds(directory: &Path, beginning: &str) -> io::Result<bool> {

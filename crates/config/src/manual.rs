@@ -35,7 +35,7 @@ begin with `#` or `!`. A `\\` at the end of a line continues it. If a key is rep
 value wins.
 
 A property is given as `-Dname=value`, on the command line or in the environment variables
-`SERVER_JVMFLAGS` and `JVMFLAGS`. Other JVM flags in those variables are ignored.
+`SERVER_JVMFLAGS` and `JVMFLAGS`. Both may name `@file` argument files. Other JVM flags are ignored.
 
 | Column *Where* | The option is set |
 |---|---|

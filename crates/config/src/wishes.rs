@@ -162,13 +162,6 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
             );
         }
     }
-    for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
-        let words = words_in_files(&variable(name).unwrap_or_default());
-        let settings = words.iter().filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-        wishes.extend(
-            settings.filter_map(|(key, text)| Wish::of(key, text, &format!("a file in {name}"))),
-        );
-    }
     wishes
 }
 

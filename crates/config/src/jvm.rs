@@ -1,0 +1,198 @@
+//! The command line of the `java` launcher: argument files, flags with a separate value, and the
+//! position of the main class. [`super::args`] decides what the flags mean to the server.
+
+use std::fs;
+
+use super::{ConfigError, EXIT_UNEXPECTED_ERROR};
+
+/// The prefix of all main classes that `oxkeeper` replaces.
+pub const PACKAGE: &str = "org.apache.zookeeper.";
+
+/// Launcher flags whose value may be the next argument.
+const FLAGS_WITH_VALUE: &[&str] = &[
+    "-cp",
+    "-classpath",
+    "--class-path",
+    "-p",
+    "--module-path",
+    "--upgrade-module-path",
+    "--add-modules",
+    "--limit-modules",
+    "--add-exports",
+    "--add-opens",
+    "--add-reads",
+    "--patch-module",
+    "--enable-native-access",
+];
+
+/// Returns whether the argument after this flag is its value.
+pub(crate) fn takes_value(flag: &str) -> bool {
+    FLAGS_WITH_VALUE.contains(&flag)
+}
+
+/// Returns the index of the main class. Everything before it is meant for the JVM.
+#[must_use]
+pub fn main_class(arguments: &[String]) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        let argument = arguments.get(at)?;
+        if argument.starts_with(PACKAGE) {
+            return Some(at);
+        }
+        at += if takes_value(argument) { 2 } else { 1 };
+    }
+}
+
+/// Replaces each `@file` and `-XX:VMOptionsFile=file` before the main class with the arguments in
+/// that file. As in Java, an `@file` may name an options file, but no further `@file`.
+///
+/// # Errors
+/// Exit code 1, as in Java, if a file cannot be read.
+pub fn expand_files(arguments: Vec<String>) -> Result<Vec<String>, ConfigError> {
+    let mut is_enabled = true;
+    let arguments = expand(arguments, |argument| {
+        is_enabled &= argument != "--disable-@files";
+        let file = argument.strip_prefix('@').filter(|file| is_enabled && !file.is_empty())?;
+        // `@@` stands for a literal `@`.
+        (!file.starts_with('@')).then(|| read(file).map(|text| split(&text, Syntax::ArgumentFile)))
+    })?;
+    expand(arguments, |argument| {
+        let file = argument.strip_prefix("-XX:VMOptionsFile=")?;
+        Some(read(file).map(|text| split(&text, Syntax::OptionsFile)))
+    })
+}
+
+fn expand(
+    arguments: Vec<String>,
+    mut replacement: impl FnMut(&str) -> Option<Result<Vec<String>, ConfigError>>,
+) -> Result<Vec<String>, ConfigError> {
+    let mut expanded = Vec::new();
+    let mut arguments = arguments.into_iter();
+    while main_class(&expanded).is_none()
+        && let Some(argument) = arguments.next()
+    {
+        expanded.extend(replacement(&argument).transpose()?.unwrap_or_else(|| vec![argument]));
+    }
+    expanded.extend(arguments);
+    Ok(expanded)
+}
+
+fn read(file: &str) -> Result<String, ConfigError> {
+    let failed = |reason: String| ConfigError {
+        exit_code: EXIT_UNEXPECTED_ERROR,
+        message: format!("Cannot read the JVM argument file {file}: {reason}"),
+    };
+    let bytes = fs::read(file).map_err(|error| failed(error.to_string()))?;
+    if bytes.contains(&0) {
+        return Err(failed("it contains NUL bytes; save it as UTF-8".to_owned()));
+    }
+    // Comments may be in any encoding.
+    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    /// `@file`: has comments, and escapes within quotes. A line break closes an open quote.
+    ArgumentFile,
+    /// `-XX:VMOptionsFile`: has only quotes.
+    OptionsFile,
+}
+
+fn split(text: &str, syntax: Syntax) -> Vec<String> {
+    let is_argument_file = syntax == Syntax::ArgumentFile;
+    let (mut arguments, mut argument, mut quote) = (Vec::new(), None::<String>, None);
+    let mut characters = text.chars().peekable();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (Some(open), _) if character == open => quote = None,
+            (Some(_), '\\') if is_argument_file => match characters.next() {
+                Some('\n' | '\r') | None => {
+                    while characters.next_if(char::is_ascii_whitespace).is_some() {}
+                }
+                Some(escaped) => argument.get_or_insert_default().push(match escaped {
+                    'n' => '\n',
+                    'r' => '\r',
+                    't' => '\t',
+                    'f' => '\x0c',
+                    other => other,
+                }),
+            },
+            (Some(_), '\n' | '\r') if is_argument_file => {
+                quote = None;
+                arguments.extend(argument.take());
+            }
+            (None, '#') if is_argument_file => {
+                // The launcher also drops an argument that the comment interrupts.
+                argument = None;
+                while characters.next_if(|next| !matches!(next, '\n' | '\r')).is_some() {}
+            }
+            (None, '\'' | '"') => {
+                quote = Some(character);
+                argument.get_or_insert_default();
+            }
+            (None, _) if character.is_ascii_whitespace() => arguments.extend(argument.take()),
+            _ => argument.get_or_insert_default().push(character),
+        }
+    }
+    arguments.extend(argument);
+    arguments
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
+    fn words(text: &str) -> Vec<String> {
+        text.split(' ').map(str::to_owned).collect()
+    }
+
+    /// The expected values are those of `java @file -XshowSettings:properties -version` in JDK 17.
+    #[test]
+    fn argument_files_are_split_as_by_the_launcher() {
+        for (text, expected) in [
+            ("-Da=1\t-Db=2\r\n\r\n-Dc=3", &["-Da=1", "-Db=2", "-Dc=3"][..]),
+            ("# -Da=1\n-Db=2 # it's -Dc=3\n", &["-Db=2"]),
+            ("-Da=x#y\n-Db=\"x#y\"", &["-Db=x#y"]),
+            ("-Da=\"x y\"z '-Db=\"'", &["-Da=x yz", "-Db=\""]),
+            (r#"-Da=c:\t "-Db=c:\\t\t\q""#, &[r"-Da=c:\t", "-Db=c:\\t\tq"]),
+            ("\"-Da=x,\\\r\n    y\"", &["-Da=x,y"]),
+            ("\"-Da=x y\n-Db=2", &["-Da=x y", "-Db=2"]),
+        ] {
+            assert_eq!(split(text, Syntax::ArgumentFile), expected, "{text:?}");
+        }
+        assert_eq!(
+            split("-Da=x#y\n-Db='c:\\t u'", Syntax::OptionsFile),
+            ["-Da=x#y", r"-Db=c:\t u"]
+        );
+    }
+
+    #[test]
+    fn files_are_expanded_only_before_the_main_class() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |text: &str| text.replace("DIR", directory.path().to_str().unwrap());
+        fs::write(at("DIR/options"), "-Db=2").unwrap();
+        fs::write(at("DIR/flags"), at("\u{feff}-Da=1 -XX:VMOptionsFile=DIR/options")).unwrap();
+        fs::write(at("DIR/all"), format!("-cp a.jar {MAIN}")).unwrap();
+        for (given, expected) in [
+            (format!("@DIR/flags -Dc=3 {MAIN} @x"), format!("-Da=1 -Db=2 -Dc=3 {MAIN} @x")),
+            ("@DIR/all @x".to_owned(), format!("-cp a.jar {MAIN} @x")),
+            ("@@x @ --disable-@files @x".to_owned(), "@@x @ --disable-@files @x".to_owned()),
+        ] {
+            assert_eq!(expand_files(words(&at(&given))).unwrap(), words(&expected));
+        }
+        fs::write(at("DIR/utf16"), b"\xff\xfe-\0D\0").unwrap();
+        for file in ["DIR/missing", "DIR/utf16"].map(at) {
+            let error = expand_files(vec![format!("@{file}")]).unwrap_err();
+            assert!(error.exit_code == 1 && error.message.contains(&file), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn a_value_is_not_the_main_class() {
+        let arguments = format!("--add-modules org.apache.zookeeper.jute -verbose:gc {MAIN} a.cfg");
+        assert_eq!(main_class(&words(&arguments)), Some(3));
+        assert_eq!(main_class(&words("-Da=b zoo.cfg")), None);
+    }
+}

@@ -1,0 +1,34 @@
+//! `oxkeeper --preflight ARGUMENTS`: runs the offline checks of [`crate::preflight`] on the command
+//! line of a server. `zkServer.sh preflight` passes exactly the arguments of its start, so both
+//! reject the same flags and read the same argument files.
+
+use oxkeeper_config::args::{self, Invocation, Request, Source};
+use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure};
+
+/// The first argument that selects this check.
+pub const FLAG: &str = "--preflight";
+
+/// Returns the exit code that the server would have.
+///
+/// # Errors
+/// The arguments name no zoo.cfg, or a data file cannot be read.
+pub fn run(arguments: &[String]) -> Result<u8, Failure> {
+    // The checks read the environment themselves.
+    match args::parse(arguments.iter().cloned(), |_| None) {
+        Ok(Invocation::Serve(Request {
+            source: Source::File(file), definitions, notices, ..
+        })) => {
+            for notice in notices.iter().filter(|notice| notice.level <= log::Level::Warn) {
+                say!("warning  {}", notice.message);
+            }
+            let definitions: Vec<String> =
+                definitions.iter().map(|one| format!("{}={}", one.key, one.value)).collect();
+            crate::preflight::run(&file, &definitions, false)
+        }
+        Ok(_) => Err(Failure::usage(format!("{FLAG} needs a command line with a zoo.cfg"))),
+        Err(error) => {
+            say!("PROBLEM  {}", error.message.lines().next().unwrap_or_default());
+            Ok(u8::try_from(error.exit_code).unwrap_or(EXIT_UNEXPECTED_ERROR))
+        }
+    }
+}
