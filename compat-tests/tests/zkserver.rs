@@ -385,7 +385,7 @@ fn compare_arguments(originals: &Path) {
         "QuorumPeerMain",
         "conf/zoo.cfg\"",
         "-Dzookeeper.log.dir=",
-        "-Dzookeeper.root.logger=INFO,ROLLINGFILE,CONSOLE",
+        "-Dzookeeper.root.logger=INFO,ROLLINGFILE ",
         "zookeeper-tester-server-host.out\" 2>&1 < /dev/null",
     ] {
         assert!(printed.output.contains(wanted), "{wanted}: {printed:?}");
@@ -413,6 +413,60 @@ fn a_server_in_the_foreground_accepts_properties_and_ignores_jvm_flags() {
     let id = place.process_id().expect("written");
     let program = fs::read_link(format!("/proc/{id}/exe")).expect("running");
     assert_eq!(program, fs::canonicalize(oxkeeper_program()).expect("there"));
+}
+
+#[test]
+fn preflight_start_and_tools_take_the_same_jvm_flags() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let flags = [("JVMFLAGS", "-verbose:gc --add-opens java.base/java.lang=ALL-UNNAMED @flags")];
+    let script = |name: &str, arguments: &[&str]| place.script(name, arguments, &flags);
+    let write = |text: &str| fs::write(place.home.join("flags"), text).expect("writable");
+    let assert_refused = |code: i32, reason: &str| {
+        let check = script("zkServer.sh", &["preflight"]);
+        assert!(check.code == Some(code) && check.output.contains(reason), "{check:?}");
+        let start = script("zkServer.sh", &["start-foreground"]);
+        assert!(start.code == Some(code) && start.errors.contains(reason), "{start:?}");
+    };
+    assert_refused(1, "argument file flags");
+    write("-Djute.maxbuffer=10M");
+    assert_refused(2, "jute.maxbuffer=10M");
+
+    write("# Monitoring\n-Dzookeeper.4lw.commands.whitelist=\"srvr, ruok\"\n");
+    assert_eq!(script("zkServer.sh", &["preflight"]).code, Some(0));
+    assert!(script("zkServer.sh", &["start"]).output.contains("STARTED"));
+    place.wait_until_serving();
+    let answer = four_letter((Ipv4Addr::LOCALHOST, place.port).into(), b"ruok");
+    assert_eq!(answer.expect("an answer"), "imok");
+    assert!(script("zkServer.sh", &["status"]).output.contains("Mode: standalone"));
+    assert_eq!(script("zkCleanup.sh", &["-n", "3"]).code, Some(0));
+    write("-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=missing.pem");
+    let client = script("zkCli.sh", &["-server", &format!("127.0.0.1:{}", place.port), "ls", "/"]);
+    assert!(client.code != Some(0) && client.errors.contains("missing.pem"), "{client:?}");
+}
+
+#[test]
+fn a_rolling_log_leaves_the_out_file_empty() {
+    let directory = TemporaryDirectory::new();
+    let place = Place::new(Subject::Oxkeeper, directory.path.join("ours"));
+    let rolling = "<appender-ref ref=\"ROLLINGFILE\" />";
+    for (name, content, is_rolling) in [
+        ("logback.xml", format!("<!-- a --><root>\n<!-- b -->{rolling}\n</root><!-- c -->"), true),
+        ("logback.xml", format!("<root><!--\n{rolling}\n--></root>"), false),
+        ("log4j.properties", "log4j.rootLogger=INFO, ROLLINGFILE\n".to_owned(), true),
+        ("log4j.properties", "#log4j.rootLogger=INFO, ROLLINGFILE\n".to_owned(), false),
+    ] {
+        let file = place.home.join("conf").join(name);
+        fs::write(&file, &content).expect("writable");
+        let command = place.script("zkServer.sh", &["print-cmd"], &[]).output;
+        assert_eq!(command.contains("ROLLINGFILE"), is_rolling, "{content}: {command}");
+        fs::remove_file(file).expect("written");
+    }
+    place.script("zkServer.sh", &["start"], &[("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE")]);
+    place.wait_until_serving();
+    let log = fs::read_to_string(place.home.join("logs/zookeeper-tester-server-host.log"));
+    assert!(log.expect("written").contains("binding to port"));
+    assert_eq!(place.output_file(), "");
 }
 
 /// Two servers on one machine, as in tutorials: ids 0 and 1, a configuration each, and comments
@@ -790,17 +844,14 @@ fn flags_of_the_service_are_split_as_in_a_unit() {
         ("JAVA_OPTS=-Da=b\nJAVA_OPTS=\"$JAVA_OPTS -Dc=pa$word\"", &["-Da=b", "-Dc=pa$word"]),
         (
             "JVMFLAGS=-De=f -Dg=h\nSERVER_JVMFLAGS=-verbose:gc -Dc=d\nJAVA_OPTS=-Da=b",
-            &["-Da=b", "-Dc=d", "-De=f", "-Dg=h"],
+            &["-Da=b", "-verbose:gc", "-Dc=d", "-De=f", "-Dg=h"],
         ),
     ];
     for (text, flags) in cases {
         let (arguments, variables) = started_by_the_service(&place, "zookeeper", text);
         // Two options for the log come first, and the class and the file last.
         assert_eq!(&arguments[2..arguments.len() - 2], *flags, "{text:?}");
-        let others: Vec<&String> =
-            variables.iter().filter(|variable| variable.contains("JVMFLAGS=")).collect();
-        let expected = text.contains("-verbose").then_some("SERVER_JVMFLAGS= -verbose:gc");
-        assert_eq!(others, expected.as_slice(), "{text:?}");
+        assert!(!variables.iter().any(|variable| variable.contains("JVMFLAGS=")), "{text:?}");
     }
 }
 

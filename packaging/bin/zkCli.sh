@@ -13,6 +13,14 @@ else
   . "$ZOOBINDIR/zkEnv.sh"
 fi
 
-# Flags for a JVM reach the program through its environment.
+# Flags for a JVM reach the program through its environment, where ps does not show passwords. It reads argument files only
+# from its command line.
 export CLIENT_JVMFLAGS JVMFLAGS
+files=()
+for flag in $CLIENT_JVMFLAGS $JVMFLAGS; do
+  case "$flag" in
+    @* | -XX:VMOptionsFile=*) files+=("$flag") ;;
+  esac
+done
+[ "${#files[@]}" = 0 ] || exec "$OXKEEPER" "${files[@]}" org.apache.zookeeper.ZooKeeperMain "$@"
 exec "$OXKEEPER" cli "$@"

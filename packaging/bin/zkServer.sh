@@ -115,9 +115,28 @@ fi
 ZOO_LOG_FILE="${ZOO_LOG_FILE:-zookeeper-$USER-server-$HOSTNAME.log}"
 _ZOO_DAEMON_OUT="$ZOO_LOG_DIR/zookeeper-$USER-server-$HOSTNAME.out"
 
-# Level and appenders, as Debian's service and the scripts up to 3.7 take them. The console stays: its readers, the .out file and
-# systemd's journal, were there before.
-root_logger="${ZOO_LOG4J_PROP:+-Dzookeeper.root.logger=$ZOO_LOG4J_PROP,CONSOLE}"
+# Whether the root logger in ZooKeeper's logging configuration has the appender ROLLINGFILE.
+has_rolling_file() {
+  local text="" comment='^(.*)<!--(.*)$' root='<root.*<appender-ref[^>]*ROLLINGFILE.*</root>'
+  [ ! -r "$ZOOCFGDIR/logback.xml" ] || text="$(<"$ZOOCFGDIR/logback.xml")"
+  while [[ $text =~ $comment ]]; do
+    text="${BASH_REMATCH[1]}${BASH_REMATCH[2]#*-->}"
+  done
+  [[ $text =~ $root ]] ||
+    grep -q -s -E '^[[:space:]]*(log4j\.rootLogger|zookeeper\.root\.logger)[[:space:]]*=.*ROLLINGFILE' "$ZOOCFGDIR/log4j.properties"
+}
+
+# Level and appenders, as Debian's service and the scripts up to 3.7 take them.
+root_logger="$ZOO_LOG4J_PROP"
+if [ -z "$root_logger" ] && has_rolling_file; then
+  root_logger=INFO,ROLLINGFILE
+fi
+# In the foreground, a terminal or systemd's journal reads the console. In the background it is the .out file, which nothing
+# rotates; the reason for a failed start goes there in any case.
+if [ -n "$root_logger" ] && [ "$1" = start-foreground ]; then
+  root_logger+=,CONSOLE
+fi
+root_logger="${root_logger:+-Dzookeeper.root.logger=$root_logger}"
 
 options=($ZOO_DATADIR_AUTOCREATE "-Dzookeeper.log.dir=$ZOO_LOG_DIR" "-Dzookeeper.log.file=$ZOO_LOG_FILE" ${root_logger:+"$root_logger"} "${flags[@]}")
 server=("$OXKEEPER" "${options[@]}" "$ZOOMAIN" "$ZOOCFG")
@@ -174,8 +193,8 @@ case $1 in
       echo STARTED
     else
       echo FAILED TO START
-      # The original leaves the reason in its log.
-      tail -n 3 "$_ZOO_DAEMON_OUT" >&2
+      # The original leaves the reason in its log. The usage may follow it.
+      tail -n 10 "$_ZOO_DAEMON_OUT" >&2
       exit 1
     fi
     ;;
@@ -234,11 +253,7 @@ case $1 in
     esac
     ;;
   preflight)
-    definitions=()
-    for option in "${options[@]}"; do
-      [[ $option != -D?*=* ]] || definitions+=("$option")
-    done
-    exec "$OXKEEPER" preflight --offline "${definitions[@]}" -- "$ZOOCFG"
+    exec "$OXKEEPER" --preflight "${server[@]:1}"
     ;;
   status)
     echo "$clientPortReport"

@@ -177,10 +177,9 @@ settings_command() {
 }
 
 # Splits the server's flags into the array `flags`, for zkServer.sh. Quotes around a flag or its value hold blanks together, as
-# they do in a unit. Words that the program would refuse on its command line, such as -verbose:gc, go into a variable, where it
-# ignores them with a note.
+# they do in a unit.
 split_flags() {
-  local LC_ALL=C left="$1 " word others=""
+  local LC_ALL=C left="$1 " word
   local quoted="^[[:space:]]*([^[:space:]=\"']+=)?(\"([^\"]*)\"|'([^']*)')[[:space:]]"
   local plain='^[[:space:]]*(([^[:space:]\\]|\\.)+)[[:space:]]?'
   flags=()
@@ -194,12 +193,10 @@ split_flags() {
     fi
     left="${left:${#BASH_REMATCH[0]}}"
     case "$word" in
-      -D[!=]* | -X*) flags+=("$word") ;;
       '#'*) [[ $left == *$'\n'* ]] && left="${left#*$'\n'}" || left="" ;;
-      *) others+=" $word" ;;
+      *) flags+=("$word") ;;
     esac
   done
-  [ -z "$others" ] || export SERVER_JVMFLAGS="$others"
 }
 
 ZOOBINDIR="${ZOOBINDIR:-/usr/share/zookeeper/bin}"
@@ -209,6 +206,11 @@ given_file="$ZOOCFG"
 if [ "$#" -gt 1 ] && [ "$1" = "--config" ]; then
   given_directory="$2"
   shift 2
+fi
+# Unless the caller names a configuration, `zkServer.sh preflight` is about the service, and has to run inside its unit.
+if [ "${0##*/} $*" = "zkServer.sh preflight" ] && [ -z "$given_directory$given_file$OXKEEPER_IN_UNIT" ] && [ -d /run/systemd/system ]; then
+  [ "$EUID" != 0 ] || exec /usr/share/oxkeeper/preflight
+  echo "oxkeeper: checking as the current user; run this as root to check with the user and the sandbox of the service" >&2
 fi
 ZOOCFGDIR="${given_directory:-/etc/zookeeper/conf}"
 eval "$(settings_command "$ZOOCFGDIR/environment" environment)"
