@@ -29,7 +29,7 @@ BuildRequires: gcc
 BuildRequires: gzip
 BuildRequires: pkgconfig
 BuildRequires: rust >= 1.88
-Requires: bash, findutils, grep, sed, util-linux
+Requires: bash, coreutils, findutils, grep, sed, util-linux
 Requires(pre): shadow-utils
 Provides: zookeeper = @ZOOKEEPER@
 Provides: zookeeper-server = @ZOOKEEPER@
@@ -76,6 +76,8 @@ that are linked with libzookeeper_mt or libzookeeper_st.
 cd "%{buildroot}"
 mkdir -p etc/zookeeper var/lib/zookeeper var/log/zookeeper usr/share/licenses/oxkeeper
 mv usr/share/oxkeeper/conf etc/zookeeper/conf_oxkeeper
+# At each boot it would change the owner of directories that another server may be using.
+rm -r usr/lib/tmpfiles.d
 # Unlike documents, these are installed even where documents are switched off.
 cp usr/share/doc/oxkeeper/LICENSE usr/share/doc/oxkeeper/NOTICES usr/share/licenses/oxkeeper
 %if %{with capi}
@@ -90,35 +92,54 @@ getent group zookeeper >/dev/null || groupadd -r zookeeper || :
 getent passwd zookeeper >/dev/null || useradd -r -g zookeeper -d /var/lib/zookeeper -s /sbin/nologin -c ZooKeeper zookeeper || :
 
 %post
-if [ ! -e /etc/zookeeper/conf ]; then
-  ln -s conf_oxkeeper /etc/zookeeper/conf || :
-fi
-# The service reads these as its own user.
+# The service reads these as its own user. A file with another group than root keeps it, since another server may depend on it.
 find -L /etc/zookeeper/conf/environment /etc/zookeeper/conf/zookeeper-env.sh /etc/zookeeper/conf/java.env /etc/default/zookeeper \
-  -maxdepth 0 -type f ! -perm /o+r -exec chgrp zookeeper {} \; -exec chmod g+r {} \; 2>/dev/null || :
-chown zookeeper:zookeeper /var/lib/zookeeper /var/log/zookeeper 2>/dev/null || :
-if [ "$1" = 1 ]; then
-  # The server writes reconfigurations beside zoo.cfg. With the sticky bit it can replace no file of root.
-  chown root:zookeeper /etc/zookeeper/conf_oxkeeper && chmod 1775 /etc/zookeeper/conf_oxkeeper || :
-  chown zookeeper:zookeeper /etc/zookeeper/conf_oxkeeper/zoo.cfg 2>/dev/null || :
+  -maxdepth 0 -type f -gid 0 ! -perm /o+r -exec chgrp zookeeper {} \; -exec chmod g+r {} \; 2>/dev/null || :
+
+# This runs last: the version or the ZooKeeper package that is being replaced is removed after %%post.
+%posttrans
+for directory in /var/lib/zookeeper /var/log/zookeeper; do
+  mkdir -p "$directory" || continue
+  # A directory with another owner or with files may belong to a server that runs as another user.
+  if [ "$(stat -L -c %%u "$directory")" = 0 ] &&
+    [ -z "$(find "$directory/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name myid -print -quit)" ]; then
+    { chown zookeeper:zookeeper "$directory" && chmod 750 "$directory"; } || :
+  fi
+done
+if [ ! -e /etc/zookeeper/conf ] && [ ! -L /etc/zookeeper/conf ]; then
+  # The sample is a standalone server, which must not take the place of an existing one.
+  obstacle="$(/usr/share/oxkeeper/find-zookeeper /etc/zookeeper/conf)" || obstacle="the search for another ZooKeeper server failed"
+  if [ -z "$obstacle" ]; then
+    ln -s conf_oxkeeper /etc/zookeeper/conf || :
+  else
+    printf 'oxkeeper: no configuration was selected: %%s\n' "$obstacle"
+    echo "oxkeeper: select it: ln -s DIRECTORY /etc/zookeeper/conf"
+    echo "oxkeeper: see \"Move from a tarball\" in install-upgrade.md below /usr/share/doc/oxkeeper"
+  fi
 fi
+# systemctl refuses to enable an alias in /etc, where versions up to 0.2.0 have it. The link is not a file of the package, since
+# rpm would overwrite an administrator's unit with it. It would also hide an init script.
+case "$(readlink /etc/systemd/system/zookeeper.service)" in
+  */oxkeeper.service) rm /etc/systemd/system/zookeeper.service ;;
+esac
+[ -x /etc/init.d/zookeeper ] || ln -s -T oxkeeper.service /usr/lib/systemd/system/zookeeper.service 2>/dev/null || :
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload >/dev/null 2>&1 || :
-fi
-
-# It reloads or restarts a server that runs, and leaves a stopped one alone. This comes last, since
-# the scripts of the version that is being replaced run after %%post.
-%posttrans
-if [ -d /run/systemd/system ]; then
+  # It reloads or restarts a server that runs, and leaves a stopped one alone.
   /usr/share/oxkeeper/after-upgrade || :
 fi
 
 %preun
-if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
-  systemctl --no-reload disable --now oxkeeper.service >/dev/null 2>&1 || :
+if [ "$1" = 0 ]; then
+  systemctl --no-reload disable oxkeeper.service >/dev/null 2>&1 || :
+  [ ! -d /run/systemd/system ] || systemctl stop oxkeeper.service >/dev/null 2>&1 || :
 fi
 
 %postun
+# Also on an upgrade: the next version may be an older one, which would never remove the link.
+if [ "$(readlink /usr/lib/systemd/system/zookeeper.service)" = oxkeeper.service ]; then
+  rm -f /usr/lib/systemd/system/zookeeper.service
+fi
 if [ "$1" = 0 ] && [ "$(readlink /etc/zookeeper/conf 2>/dev/null)" = conf_oxkeeper ]; then
   rm -f /etc/zookeeper/conf
 fi
@@ -131,7 +152,6 @@ fi
 /usr/bin/oxkeeper
 /usr/lib/systemd/system/oxkeeper.service
 /usr/lib/sysusers.d/oxkeeper.conf
-/usr/lib/tmpfiles.d/oxkeeper.conf
 /usr/share/oxkeeper
 /usr/share/zookeeper
 /usr/share/man/man1/*
@@ -141,10 +161,13 @@ fi
 /usr/share/fish/vendor_completions.d/oxkeeper.fish
 /usr/share/doc/oxkeeper
 %dir /etc/zookeeper
-%dir /etc/zookeeper/conf_oxkeeper
-%config(noreplace) /etc/zookeeper/conf_oxkeeper/*
-%dir %attr(0750,root,root) /var/lib/zookeeper
-%dir %attr(0750,root,root) /var/log/zookeeper
+# The server writes reconfigurations beside zoo.cfg. With the sticky bit it can replace no file of root.
+%dir %attr(1775,root,zookeeper) /etc/zookeeper/conf_oxkeeper
+%config(noreplace) %attr(0644,zookeeper,zookeeper) /etc/zookeeper/conf_oxkeeper/zoo.cfg
+%config(noreplace) /etc/zookeeper/conf_oxkeeper/environment
+# rpm would reset the owner of an existing directory at each installation, so %%posttrans creates these.
+%ghost %dir %attr(0750,zookeeper,zookeeper) /var/lib/zookeeper
+%ghost %dir %attr(0750,zookeeper,zookeeper) /var/log/zookeeper
 
 %if %{with capi}
 %post libs -p /sbin/ldconfig
