@@ -5,6 +5,8 @@
 mod arm64;
 #[path = "packages/examples.rs"]
 mod examples;
+#[path = "packages/migration.rs"]
+mod migration;
 #[path = "packages/reloads.rs"]
 mod reloads;
 #[path = "packages/root.rs"]
@@ -267,7 +269,8 @@ fn scripts_pass_shellcheck() {
     );
     let of_systemd = entries(&packaging.join("systemd"), "").into_iter();
     files.extend(of_systemd.filter(|file| file.extension().is_none()));
-    files.extend([packaging.join("deb/zkEnv.sh"), workspace().join("compat-tests/qemu/oxkeeper")]);
+    files.extend(["deb/zkEnv.sh", "deb/purge-zookeeper"].map(|name| packaging.join(name)));
+    files.push(workspace().join("compat-tests/qemu/oxkeeper"));
     for file in files {
         // Excludes warnings about sourced files, intended word splitting, and variables of sourced
         // files.
@@ -297,8 +300,9 @@ fn package_below(root: &Path) {
     ] {
         let script = fs::read_to_string(workspace().join("packaging").join(from)).expect("there");
         let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_program()));
-        let below =
-            ["/etc/", "/var/", "/usr/share/", "/run/"].iter().fold(script, |script, directory| {
+        let below = ["/etc/", "/var/", "/usr/share/", "/run/", "/lib/"].iter().fold(
+            script,
+            |script, directory| {
                 // Only at the beginning of a path.
                 [" ", "=", "\"", "-", "`"].iter().fold(script, |script, before| {
                     script.replace(
@@ -306,7 +310,8 @@ fn package_below(root: &Path) {
                         &format!("{before}{}{directory}", root.display()),
                     )
                 })
-            });
+            },
+        );
         fs::write(bin.join(name), below).expect("writable");
     }
 }
@@ -406,6 +411,7 @@ fn an_upgrade_opens_no_port_and_loses_no_settings() {
         fs::create_dir(&stubs).expect("writable");
         for name in [
             "getent",
+            "dpkg-query",
             "chown",
             "chgrp",
             "update-alternatives",
@@ -416,6 +422,9 @@ fn an_upgrade_opens_no_port_and_loses_no_settings() {
             fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
             must("chmod", &["755", text(&stubs.join(name))]);
         }
+        fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
+        fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper"))
+            .expect("copy");
         let mut command = Command::new("sh");
         command.arg(root.join("usr/share/zookeeper/bin/postinst")).args(arguments);
         command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", stubs.display()));
@@ -441,6 +450,49 @@ fn an_upgrade_opens_no_port_and_loses_no_settings() {
                 "{printed:?}"
             );
         }
+    }
+}
+
+/// Files on the machine, the configuration to start with, and what speaks against it.
+#[test]
+fn the_packages_find_an_existing_server() {
+    let (member, standalone) = ("server.1 = a:2888:3888\n", "#server.1=a:2888:3888\n");
+    let (sample, epoch) = ("etc/conf_example/zoo.cfg", "var/lib/zookeeper/version-2/currentEpoch");
+    let tarball = "opt/zookeeper-3.4/conf/zoo.cfg";
+    let unit = "etc/systemd/system/zookeeper.service";
+    let renamed = ("etc/conf_example/environment", "ZOOCFG=\"$ZOOCFGDIR/a.cfg\"\n");
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (&[], ""),
+        (&[("var/lib/zookeeper/data/myid", "1")], "myid belongs to an existing"),
+        (&[(tarball, member)], "zoo.cfg configures an ensemble member"),
+        (&[(tarball, standalone)], ""),
+        (&[(sample, standalone), (epoch, "1")], "currentEpoch belongs to an ensemble member"),
+        (&[(sample, standalone), ("var/lib/zookeeper/version-2/log.1", "")], ""),
+        (&[(sample, member), (epoch, "1"), (tarball, member)], ""),
+        (&[(sample, standalone), renamed, ("etc/conf_example/a.cfg", member), (epoch, "1")], ""),
+        (&[(sample, member), (unit, "")], "zookeeper.service starts another"),
+        (&[("proc/net/tcp6", "0: 00:0885 00:0000 0A 0")], "port 2181 is in use"),
+        (&[("proc/net/tcp", "0: 00:0885 01:9C40 06 0")], ""),
+        (&[(sample, "clientPort=2182\n"), ("proc/net/tcp", "0: 00:0885 00:0000 0A 0")], ""),
+    ];
+    let script = fs::read_to_string(workspace().join("packaging/systemd/find-zookeeper"));
+    let script = script.expect("there");
+    for (files, reason) in cases {
+        let directory = TemporaryDirectory::new();
+        let root = &directory.path;
+        for (name, content) in *files {
+            fs::create_dir_all(root.join(name).parent().expect("a parent")).expect("writable");
+            fs::write(root.join(name), content).expect("writable");
+        }
+        let below = [" ", "=", "\""].iter().fold(script.clone(), |script, before| {
+            script.replace(&format!("{before}/"), &format!("{before}{}/", text(root)))
+        });
+        let below = below.replace(&format!("{}//", text(root)), "//");
+        let found = must("sh", &["-c", &below, "sh", text(&root.join("etc/conf_example"))]);
+        assert!(
+            found.contains(reason) && found.is_empty() == reason.is_empty(),
+            "{files:?}: {found}"
+        );
     }
 }
 
@@ -692,6 +744,18 @@ fn assert_rpms_install(packages: &[PathBuf]) {
     }
     let provided = must("rpm", &["-qp", "--provides", text(package)]);
     assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
+    // rpm's scripts would create this user.
+    fs::create_dir(root.join("etc")).expect("writable");
+    fs::write(root.join("etc/passwd"), "zookeeper:x:990:990::/:\n").expect("writable");
+    fs::write(root.join("etc/group"), "zookeeper:x:990:\n").expect("writable");
+    let owners = "[%{FILENAMES} %{FILEMODES:perms} %{FILEUSERNAME}:%{FILEGROUPNAME}\n]";
+    let owners = must("rpm", &["-qp", "--qf", owners, text(package)]);
+    for wanted in [
+        "/etc/zookeeper/conf_oxkeeper drwxrwxr-t root:zookeeper",
+        "/var/lib/zookeeper drwxr-x--- zookeeper:zookeeper",
+    ] {
+        assert!(owners.contains(wanted), "{wanted}: {owners}");
+    }
     // The root directory has neither a shell for scripts nor the required packages.
     for package in [package, libs, devel] {
         must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
@@ -706,7 +770,6 @@ fn assert_rpms_install(packages: &[PathBuf]) {
         "etc/zookeeper/conf_oxkeeper/zoo.cfg",
         "usr/lib/systemd/system/oxkeeper.service",
         "usr/lib64/cmake/zookeeper/zookeeper-config.cmake",
-        "var/lib/zookeeper",
     ] {
         assert!(root.join(wanted).exists(), "{wanted}");
     }
@@ -930,7 +993,7 @@ fn debians_packages_are_replaced_and_restored() {
     serves_as_a_service(&root, port);
     root.must("systemctl stop oxkeeper");
     root.deny_services();
-    // Replaces our packages by Debian's, with the same data.
+    // Replaces our packages by Debian's, with the same data. `migration` also starts its server.
     root.must("apt-get -qq -y --no-install-recommends install zookeeper");
     let states = root.must(
         "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|oxkeeper) '",

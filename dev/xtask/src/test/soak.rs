@@ -42,6 +42,9 @@ const REBUILDING: &[(&str, &str)] = &[
     (ARM64_PACKAGES, "arm64::"),
 ];
 
+/// The tests of the file `packages` that migrate an ensemble member under a booted systemd.
+const PACKAGE_MIGRATION: &str = "migration::";
+
 const ARM64_BUILD: &str = "arm64 build";
 const ARM64_PACKAGES: &str = "arm64 packages";
 
@@ -118,6 +121,7 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             "hbase" => step.needs(&[&HBASE]),
             "kafka" => step.needs(&[&KAFKA]),
             "packages" => {
+                let step = step.args(&["--skip", PACKAGE_MIGRATION]);
                 REBUILDING.iter().fold(step, |step, (_, word)| step.args(&["--skip", word]))
             }
             _ => step,
@@ -131,6 +135,8 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             _ => step,
         }
     }));
+    let migration = black_box("package migration", "packages");
+    steps.push(with_debug_server(migration.args(&["--ignored", PACKAGE_MIGRATION])));
     steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
