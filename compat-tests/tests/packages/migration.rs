@@ -190,8 +190,10 @@ impl Machine {
             systemctl start zookeeper"
         ));
         self.assert_member(Server::ZooKeeper);
+        // dpkg puts its samples beside the files that it keeps.
         let configuration = "readlink -f /etc/zookeeper/conf; getent passwd zookeeper
-            cat /etc/zookeeper/conf/* /etc/default/zookeeper /var/lib/zookeeper/myid";
+            sha256sum /etc/zookeeper/conf/* /etc/default/zookeeper /var/lib/zookeeper/myid |
+                grep -v dpkg-dist";
         let before = root.must(configuration);
         let roll_back = |options: &str| {
             root.must(&format!("apt-get {options} install zookeeper zookeeperd"));
