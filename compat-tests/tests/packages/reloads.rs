@@ -121,10 +121,11 @@ fn upgrades(service: &Service) {
     service.must(&policy("reload"), Effect::Restart, "forbids a reload");
 
     // Only the running server still has what this log has lost.
-    root.must(
-        "oxkeeper cli ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n 1) && \
-         printf broken | dd of=$log bs=1 seek=30 conv=notrunc",
-    );
+    root.must(&format!(
+        "oxkeeper cli -server {} ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n \
+         1) && printf broken | dd of=$log bs=1 seek=30 conv=notrunc",
+        service.address
+    ));
     service.must(&policy("reload"), Effect::None, "a restart would lose data");
     service.must(UPGRADE, Effect::Reload, "were repaired");
 
