@@ -50,6 +50,9 @@ const OLD_GLIBC: &str = "old_glibc";
 /// The file that has a step for each old release of ZooKeeper.
 const OLD_VERSIONS: &str = "old_versions";
 
+/// The tests of the file `packages` that migrate an ensemble member under a booted systemd.
+const PACKAGE_MIGRATION: &str = "migration::";
+
 const ARM64_BUILD: &str = "arm64 build";
 const ARM64_PACKAGES: &str = "arm64 packages";
 
@@ -132,6 +135,7 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
             "kafka" => step.needs(&[&KAFKA]),
             "kerberos_servers" => step.args(&["--skip", OLD_GLIBC]),
             "packages" => {
+                let step = step.args(&["--skip", PACKAGE_MIGRATION]);
                 REBUILDING.iter().fold(step, |step, (_, word)| step.args(&["--skip", word]))
             }
             _ => step,
@@ -147,6 +151,9 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
     }));
     let old_glibc = black_box(OLD_GLIBC, "kerberos_servers").args(&["--ignored", OLD_GLIBC]);
     steps.push(old_glibc.needs(&[&crate::prerequisites::PACKAGING]).only_with(&MICROMAMBA));
+
+    let migration = black_box("package migration", "packages");
+    steps.push(with_debug_server(migration.args(&["--ignored", PACKAGE_MIGRATION])));
     steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
