@@ -1,7 +1,8 @@
 """Runs the features of ClickHouse that keep their state in ZooKeeper, and prints their results.
 
-    loads.py DIRECTORY HOST:PORT[,HOST:PORT...]
+    loads.py DIRECTORY HOST:PORT[,HOST:PORT...] [large]
 
+With `large`, it runs the loads that approach the server's limits instead of the usual ones.
 Each load prints `@begin NAME`, `@halfway NAME` and `@end NAME`, and goes on after a line of input,
 so that the caller can count requests or kill a server. ClickHouse logs to DIRECTORY/clickhouse.log.
 """
@@ -110,6 +111,22 @@ def serial_ids(house: ClickHouse) -> None:
     mark("end", "generateSerialID")
 
 
+def large_map(house: ClickHouse, rows: int, key_length: int, value_length: int) -> None:
+    name = f"map_{key_length}_{value_length}"
+    house.run(
+        f"CREATE TABLE {name} (key String, value String) ENGINE = KeeperMap('/{name}') "
+        "PRIMARY KEY key"
+    )
+    # Each insert is one multi, which must fit into jute.maxbuffer with the dialect off, too.
+    step = 800_000 // (2 * key_length + value_length + 100)
+    for first in range(0, rows, step):
+        house.run(
+            f"INSERT INTO {name} SELECT leftPad(toString(number), {key_length}, '0'), "
+            f"repeat('x', {value_length}) FROM numbers({first}, {min(step, rows - first)})"
+        )
+    house.show(name, f"SELECT uniqExact(key), sum(length(value)) FROM {name}")
+
+
 def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
     def upload(files: range) -> None:
         for file in files:
@@ -141,10 +158,15 @@ def main() -> None:
     # ClickHouse repeats some failed requests for ever.
     faulthandler.dump_traceback_later(4 * PATIENCE_SECONDS, exit=True)
     house, bucket = ClickHouse(Path(sys.argv[1]), sys.argv[2].split(",")), Bucket()
-    keeper_map(house)
-    serial_ids(house)
+    if sys.argv[3:] == ["large"]:
+        for key_length, value_length in [(64, 10), (1000, 10), (8, 4000), (8, 7000)]:
+            large_map(house, 20_000, key_length, value_length)
+        large_map(house, 4_000, 8, 20_000)
+    else:
+        keeper_map(house)
+        serial_ids(house)
+        queue(house, bucket, "ordered")
     queue(house, bucket, "unordered")
-    queue(house, bucket, "ordered")
     house.connection.close()
 
 

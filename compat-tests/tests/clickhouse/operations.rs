@@ -214,10 +214,12 @@ fn acls_apply() {
         client.expect(reads(&lists), "500 -102, 500 -102");
         lists.into_iter().for_each(|list| client.expect(list, "-102"));
         let before = tree_of(server.address());
+        client.expect(ensure("/closed/there", ""), "/closed/there");
+        client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
+        client.expect(absent("/a/secret", -1), "-110");
         let refused = [
             absent("/a/secret", 7),
             ensure("/closed/new", ""),
-            ensure("/closed/there", ""),
             remove("/closed/there", 10),
             remove("/b", 10),
         ];
@@ -236,8 +238,7 @@ fn acls_apply() {
         client.expect(request::auth("digest", b"super:secret"), "ok");
         client.expect(ensure_own, "/own");
         Client::clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
-        client
-            .expect(multi(&refused), "501 ok, 502 /closed/new, 502 /closed/there, 503 ok, 503 ok");
+        client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
     }
 }
 
@@ -363,12 +364,32 @@ fn transactions_and_replies_are_bounded() {
     client.expect(remove("/b", 10_000), "-111");
     client.expect(a, "ok");
 
-    client.expect(request::create("/large", &"x".repeat(1_000_000)), "/large");
-    let reply = client.ask(&reads(&vec![get("/large"); 80]));
-    let mut parts: Vec<&str> = reply.split(", ").collect();
-    assert_eq!(parts.len(), 80);
-    parts.dedup();
-    assert_eq!(parts, ["4 '1000000 bytes' v0", "4 -127"]);
+    // Only data that are copied count towards the limit of a reply.
+    for (bytes, count, is_cut) in
+        [(4000, 20_000, true), (4090, 10_000, false), (7000, 10_000, false), (1_000_000, 80, false)]
+    {
+        let path = format!("/{bytes}");
+        client.expect(request::create(&path, &"x".repeat(bytes)), &path);
+        let reply = client.ask(&reads(&vec![get(&path); count]));
+        let mut parts: Vec<&str> = reply.split(", ").collect();
+        assert_eq!(parts.len(), count);
+        parts.dedup();
+        let whole = format!("4 '{bytes} bytes' v0");
+        assert_eq!(parts, [whole.as_str(), "4 -127"][..=usize::from(is_cut)]);
+    }
+    client.expect(reads(&vec![get("/1000000"); 2200]), "-5");
+}
+
+#[test]
+fn only_multi_reads_of_the_dialect_may_exceed_the_buffer() {
+    let server = start(Options::usual());
+    let path = format!("/{}", "x".repeat(1000));
+    let long = reads(&vec![get(&path); 10_000]);
+    Client::clickhouse(server.address()).expect(long.clone(), &vec!["4 -101"; 10_000].join(", "));
+    Client::plain(server.address()).expect(long, "closed");
+    Client::clickhouse(server.address()).expect(reads(&vec![get(&path); 34_000]), "closed");
+    Client::clickhouse(server.address()).expect(ensure("/a", &"x".repeat(1 << 20)), "closed");
+    Client::plain(server.address()).expect(exists("/a"), "-101");
 }
 
 #[test]

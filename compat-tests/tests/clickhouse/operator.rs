@@ -130,3 +130,17 @@ fn import_warns_of_them_and_can_skip_them() {
     client.expect(get(FLAGS_PATH), "'d' v0");
     assert_eq!(warnings("SERVER/keeper import -f keeper.json /"), 2);
 }
+
+#[test]
+fn the_documented_setup_works_without_a_warning() {
+    let page = oxkeeper_compat_tests::subject::workspace().join("docs/clickhouse.md");
+    let page = std::fs::read_to_string(page).expect("the manual");
+    let lines = page.lines().skip_while(|line| !line.starts_with("    "));
+    let settings = lines.map_while(|line| line.strip_prefix("    ")?.split_once('='));
+    let options = settings.fold(Options::usual(), |options, (key, value)| options.line(key, value));
+    let server = Server::start(oxkeeper_compat_tests::subject::Subject::Oxkeeper, &options);
+    let flags = run(&server, "4lw ftfl SERVER").output;
+    assert_eq!(flags.lines().filter(|line| line.ends_with("\t1")).count(), 6, "{flags}");
+    let log = server.log();
+    assert!(!log.lines().any(|line| line.contains("WARN") && line.contains("zoo.cfg")), "{log}");
+}

@@ -2,11 +2,13 @@
 //! ensembles must give the same results.
 
 use crate::OPTION;
+use crate::client::{Client, exists};
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, run_cases, run_fixed_cases};
 use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
 use oxkeeper_compat_tests::subject::{
     Options, Server, TemporaryDirectory, four_letter, target_directory, workspace,
 };
+use oxkeeper_compat_tests::wire::{acl, request};
 use oxkeeper_testkit::ChildGuard;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -23,8 +25,18 @@ const RESULTS: [&str; 10] = [
     "first ids: 0 99 100",
     "next ids: 100 199 100",
     "other ids: 0 99 100",
-    "unordered queue: 80 80 3160",
     "ordered queue: 80 80 3160",
+    "unordered queue: 80 80 3160",
+];
+
+/// The same for the large loads.
+const LARGE_RESULTS: [&str; 6] = [
+    "map_64_10: 20000 200000",
+    "map_1000_10: 20000 200000",
+    "map_8_4000: 20000 80000000",
+    "map_8_7000: 20000 140000000",
+    "map_8_20000: 4000 80000000",
+    "unordered queue: 80 80 3160",
 ];
 
 /// The most requests for the KeeperMap table with the dialect, and the fewest without it.
@@ -33,7 +45,17 @@ const FEWEST_PLAIN_REQUESTS: u64 = 8000;
 
 /// Runs all loads, and calls `at` with each moment (`begin`, `halfway`, `end`) and its load while
 /// ClickHouse waits.
-fn run_loads(servers: &[SocketAddr], is_on: bool, mut at: impl FnMut(&str, &str)) {
+fn run_loads(servers: &[SocketAddr], is_on: bool, at: impl FnMut(&str, &str)) {
+    run_script(servers, is_on, None, &RESULTS, at);
+}
+
+fn run_script(
+    servers: &[SocketAddr],
+    is_on: bool,
+    loads: Option<&str>,
+    expected: &[&str],
+    mut at: impl FnMut(&str, &str),
+) {
     let python = target_directory().join("clients/clickhouse/bin/python");
     assert!(
         python.exists(),
@@ -44,7 +66,7 @@ fn run_loads(servers: &[SocketAddr], is_on: bool, mut at: impl FnMut(&str, &str)
     let servers: Vec<String> = servers.iter().map(SocketAddr::to_string).collect();
     let mut command = Command::new(python);
     command.arg("-B").arg(workspace().join("compat-tests/clients/clickhouse/loads.py"));
-    command.arg(&directory.path).arg(servers.join(",")).current_dir(&directory.path);
+    command.arg(&directory.path).arg(servers.join(",")).args(loads).current_dir(&directory.path);
     command.stderr(File::create(directory.path.join("errors")).expect("writable"));
     let mut child = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
     let (mut input, output) =
@@ -61,7 +83,7 @@ fn run_loads(servers: &[SocketAddr], is_on: bool, mut at: impl FnMut(&str, &str)
     }
     let read = |name: &str| fs::read_to_string(directory.path.join(name)).unwrap_or_default();
     assert!(child.wait_for_exit().success(), "{}", read("errors"));
-    assert_eq!(results, RESULTS, "{}", read("errors"));
+    assert_eq!(results, expected, "{}", read("errors"));
     let log = read("clickhouse.log");
     let state = if is_on { "enabled" } else { "disabled" };
     for flag in [
@@ -82,12 +104,43 @@ fn received(server: &Server) -> u64 {
     answer.lines().find_map(|line| line.strip_prefix("Received: ")?.parse().ok()).expect("a number")
 }
 
+/// Starts a server on which ClickHouse may create znodes only below those that were made for it.
+fn start_shared(subject: Subject, is_on: bool) -> Server {
+    let server = Server::start(subject, &Options::usual().line(OPTION, &is_on.to_string()));
+    let mut client = Client::plain(server.address());
+    client.create(&["/clickhouse", "/keeper_map", "/queues"]);
+    client.expect(request::set_acl("/", &[acl(1, "world", "anyone")], -1), "v0");
+    server
+}
+
+#[test]
+#[ignore = "waits for cargo xtask soak: 300 MB of rows in each mode"]
+fn large_tables() {
+    for is_on in [false, true] {
+        let server = start_shared(Oxkeeper, is_on);
+        run_script(&[server.address()], is_on, Some("large"), &LARGE_RESULTS, |moment, _| {
+            let mut client = Client::plain(server.address());
+            match moment {
+                // More metadata than one recursive removal takes.
+                "halfway" => {
+                    client.create(&["/queues/unordered/more"]);
+                    for number in 0..700 {
+                        client.create(&[&format!("/queues/unordered/more/{number:01000}")]);
+                    }
+                }
+                "end" => client.expect(exists("/queues/unordered"), "-101"),
+                _ => {}
+            }
+        });
+    }
+}
+
 #[test]
 fn one_server() {
     let cases = [("off", Oxkeeper, false), ("on", Oxkeeper, true), ("Java", Java39, false)];
     let cases = cases.map(|(name, subject, is_on)| (name.to_owned(), (subject, is_on))).to_vec();
     run_fixed_cases("ClickHouse on one server", cases, &["off", "on"], |_, (subject, is_on)| {
-        let server = Server::start(subject, &Options::usual().line(OPTION, &is_on.to_string()));
+        let server = start_shared(subject, is_on);
         let mut before = 0;
         run_loads(&[server.address()], is_on, |moment, load| match moment {
             "begin" => before = received(&server),

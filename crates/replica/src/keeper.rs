@@ -29,6 +29,11 @@ use std::sync::{Mutex, PoisonError};
 /// how long a removal holds the core and the tree.
 pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
 
+/// The maximum length of a multi-read, unless `jute.maxbuffer` is larger. ClickHouse sends up to
+/// 10,000 paths in one, whatever their length. Reads are never logged or sent to another server, so
+/// the reasons for `jute.maxbuffer` do not apply.
+pub const MAX_MULTI_READ_BYTES: usize = 32 << 20;
+
 /// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
 /// is `jute.maxbuffer` with its extra, which is as much again by default.
 pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {

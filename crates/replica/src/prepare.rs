@@ -670,7 +670,6 @@ pub fn refusal(
             | WriteKind::Delete
             | WriteKind::SetData
             | WriteKind::SetAcl
-            | WriteKind::CreateIfNotExists
             | WriteKind::RemoveRecursive,
         )) => {}
         Some(
@@ -680,7 +679,8 @@ pub fn refusal(
                 | WriteKind::Multi
                 | WriteKind::Reconfig
                 | WriteKind::KeeperMulti
-                | WriteKind::CheckNotExists,
+                | WriteKind::CheckNotExists
+                | WriteKind::CreateIfNotExists,
             )
             | OpKind::Read(_)
             | OpKind::Control(_)
@@ -692,13 +692,12 @@ pub fn refusal(
     let is_invalid =
         |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
     let request = match WriteRequest::read(op, body).ok()? {
-        // These need the permissions of a create and of a delete, whether or not the node exists.
+        // It needs the permissions of a delete, whether or not the node exists.
         WriteRequest::Keeper(mut write) => match write.parts.pop()? {
-            Part::CreateIfNotExists(create) => create,
             Part::RemoveRecursive(request) => {
                 WriteRequest::Delete(DeleteRequest { path: request.path, version: -1 })
             }
-            Part::Plain(_) | Part::CheckNotExists(_) => return None,
+            Part::Plain(_) | Part::CheckNotExists(_) | Part::CreateIfNotExists(_) => return None,
         },
         request => request,
     };

@@ -6,11 +6,12 @@
 
 use super::{Context, Front, LogGate, Outlets, Stage};
 use crate::java_address::JavaAddress;
-use crate::keeper::{Dialect, has_real_flags};
+use crate::keeper::{Dialect, MAX_MULTI_READ_BYTES, has_real_flags};
 use crate::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::keeper::Features;
-use oxkeeper_proto::{OpCode, Reader};
+use oxkeeper_proto::records::RequestHeader;
+use oxkeeper_proto::{OpCode, Reader, Record as _};
 use oxkeeper_tree::Tree;
 use std::sync::Arc;
 
@@ -39,6 +40,24 @@ impl Front {
     /// Returns the flags that a connection has read.
     pub fn keeper_mark(&self, slot: u32) -> Features {
         self.connections[slot as usize].keeper
+    }
+
+    /// Returns the maximum length of a connection's multi-reads, given `jute.maxbuffer`. No other
+    /// request may be longer.
+    #[inline]
+    pub fn max_multi_read_bytes(&self, slot: u32, max_buffer_bytes: usize) -> usize {
+        if self.keeper_mark(slot).contains(Features::MULTI_READ) {
+            max_buffer_bytes.max(MAX_MULTI_READ_BYTES)
+        } else {
+            max_buffer_bytes
+        }
+    }
+
+    /// Returns whether a frame is a multi-read of the dialect.
+    pub fn is_keeper_multi_read(&self, slot: u32, frame: &[u8]) -> bool {
+        let header = RequestHeader::read(&mut Reader::new(frame));
+        self.keeper_mark(slot).contains(Features::MULTI_READ)
+            && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
     }
 
     /// Marks a connection that another process has served. Returns false if this server offers no

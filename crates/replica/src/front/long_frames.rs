@@ -85,8 +85,9 @@ impl Front {
                 let Some(more) = self.gates.frame.pass(now.mono_ms) else { return };
                 warn!(
                     "A read of session {session} from {peer} fails with MarshallingError, since \
-                     its reply would exceed the 2 GiB of a frame. Delete some of the children by \
-                     name, and spread them over several parents{more}"
+                     its reply would exceed the 2 GiB of a frame. For a list, delete some of the \
+                     children by name and spread them over several parents; for a multiRead, read \
+                     fewer znodes at a time{more}"
                 );
             }
         }

@@ -69,7 +69,10 @@ impl Preparation<'_> {
     fn check_not_exists(&mut self, request: &CheckVersionRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
         if let Some(node) = self.overlay.get(self.tree, name) {
-            self.permit(&node, perms::READ)?;
+            // `exists` tells anybody that a znode is there, but not its version.
+            if request.version != -1 {
+                self.permit(&node, perms::READ)?;
+            }
             if request.version == -1 || request.version == node.stat.version {
                 return Err(ErrorCode::NODE_EXISTS);
             }
@@ -83,9 +86,18 @@ impl Preparation<'_> {
         {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+        let path = create.path().unwrap_or_default();
         match self.plain_entry(create) {
             // A create finds that out before it changes anything, or asks a quota.
-            Err(ErrorCode::NODE_EXISTS) => self.no_effect(create.path().unwrap_or_default()),
+            Err(ErrorCode::NODE_EXISTS) => self.no_effect(path),
+            // ClickHouse names all ancestors of its znodes, also those whose parents it may not
+            // change. Without the dialect it leaves out the existing ones.
+            Err(ErrorCode::NO_AUTH)
+                if valid_path(Some(path)).is_ok()
+                    && self.overlay.get(self.tree, path).is_some() =>
+            {
+                self.no_effect(path)
+            }
             created => created,
         }
     }

@@ -13,6 +13,8 @@ use std::borrow::Cow;
 /// What each child of a filtered list counts in [`MULTI_READ_LIMIT_BYTES`] besides its name. The
 /// server has to look it up even if the reply leaves it out.
 const FILTERED_CHILD_BYTES: usize = 64;
+/// Bounds the work for a long multi-read of short paths. ClickHouse sends up to 10,000 parts.
+const MAX_PARTS: usize = 250_000;
 
 /// A filtered list, or a part of Keeper's multi-read.
 #[derive(Debug)]
@@ -47,13 +49,16 @@ impl<'a> ReadPart<'a> {
 /// Decodes the parts of Keeper's multi-read.
 ///
 /// # Errors
-/// A header or record cannot be decoded, or an operation is not allowed.
+/// A header or record cannot be decoded, an operation is not allowed, or there are too many.
 pub fn read_reads<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError> {
     let mut parts = Vec::new();
     loop {
         let header = MultiHeader::read(r)?;
         if header.done {
             return Ok(parts);
+        }
+        if parts.len() == MAX_PARTS {
+            return Err(JuteError::UnreasonableLength(MAX_PARTS as i32 + 1));
         }
         parts.push(ReadPart::read(OpCode(header.kind), r)?);
     }
@@ -109,7 +114,10 @@ impl<'a> Reading<'a> {
                 out.truncate(start);
                 header(code).write(out);
             }
-            tally.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+            // The tree holds shared data anyway. A shared list may be built for this reply.
+            if part.op != OpCode::GET_DATA {
+                tally.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+            }
         }
         super::end_multi(out);
         Ok(())
@@ -142,7 +150,11 @@ impl<'a> Reading<'a> {
                 Table::Data
             }
             OpCode::GET_DATA => {
-                self.get_data(path, node, out);
+                // All that the tree can share is shared. It copies up to 4 KiB of each znode, so
+                // that ClickHouse's largest batch stays below the limit.
+                self.share_data(node, out);
+                node.stat().append_to(out);
+                self.meter.read(path, node.data().map_or(0, <[u8]>::len));
                 Table::Data
             }
             _ => {

@@ -161,16 +161,21 @@ impl Reactor {
         let arrival = Cell::new(self.ready.arrivals[slot as usize]);
         let stream = &mut Stamping { stream, arrival: &arrival, now_ms: now.mono_ms };
         let mut flow = Flow::Continue;
-        let max_frame = self.services.config.jute_max_buffer_bytes as usize;
-        let long_frame = max_frame / 5 * 4;
-        let outcome =
+        let max_buffer = self.services.config.jute_max_buffer_bytes as usize;
+        let max_frame = front.max_multi_read_bytes(slot, max_buffer);
+        let (long_frame, mut oversize) = (max_buffer / 5 * 4, None);
+        let mut outcome =
             input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
                 let tree = tree.get(|tree| {
                     if dispatcher.reactors[self.index].has_inbox_items() {
                         drain_in_slice(now, front, tree, outputs, &mut self.stopwatch);
                     }
                 });
-                if frame.len() >= long_frame {
+                if frame.len() >= long_frame && !front.is_keeper_multi_read(slot, frame) {
+                    if frame.len() > max_buffer {
+                        oversize = Some(frame.len() as i32);
+                        return ControlFlow::Break(());
+                    }
                     front.note_long_request(slot, frame);
                 }
                 let out = &mut outputs.outlets[slot as usize].output;
@@ -185,6 +190,9 @@ impl Reactor {
                     && !front.is_slice_over();
                 if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
+        if let Some(length) = oversize {
+            outcome = Ok(ReadOutcome::BadLength(length));
+        }
         self.ready.arrivals[slot as usize] = arrival.get();
         if !matches!(
             outcome,
@@ -218,7 +226,7 @@ impl Reactor {
                 warn!(
                     "Close of session {}: Len error. A message from {} with advertised length of \
                      {length} is either a malformed message or too large to process (length is \
-                     greater than jute.maxbuffer={max_frame})",
+                     greater than jute.maxbuffer={max_buffer})",
                     front.session(slot),
                     JavaAddress(connection.peer)
                 );

@@ -124,10 +124,11 @@ fn parts_beyond_the_limit_of_a_reply_fail_in_keepers_form() {
     let mut world = Ensemble::of_keepers();
     let client = world.clickhouse(0);
     world.create_all(client, ["/a"]);
-    world.ask(client, Op::set("/a", &[7; 1_000_000]));
-    let answer = world.ask(client, Op::multi_read(vec![Op::read(4, "/a", false); 70]));
-    let expected = [vec!["4:ok 1000000B v1"; 68], vec!["4:-127"; 2]].concat().join(", ");
-    assert_eq!(answer, expected);
+    world.ask(client, Op::set("/a", &[7; 4000]));
+    let answer = world.ask(client, Op::multi_read(vec![Op::read(4, "/a", false); 16_500]));
+    let expected = [vec!["4:ok 4000B v1"; 16_445], vec!["4:-127"; 55]].concat().join(", ");
+    assert!(answer == expected, "{} parts have failed", answer.matches("-127").count());
+    assert_eq!(world.ask(client, Op::multi_read(vec![Op::read(3, "/", false); 250_001])), "-5");
 
     // A filter makes short replies of long lists, and they count all the same.
     world.create_all(client, (0..5).map(|number| format!("/a/{number}{}", "x".repeat(49_999))));
