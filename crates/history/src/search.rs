@@ -140,7 +140,12 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                 zxid: at.zxid,
                 time_ms: at.time_ms,
                 session,
-                client: known.and_then(|known| known.client_at(at.time_ms)),
+                client: known.and_then(|known| match action {
+                    // A connection is noted after its session is open. Only a standalone server,
+                    // which has epoch 0, is sure to have seen the first one.
+                    Action::Open { .. } if at.zxid.epoch() == 0 => known.first_client(),
+                    _ => known.client_at(at.time_ms),
+                }),
                 action,
                 path: path.to_owned(),
                 is_in_multi: matches!(logged.txn, Txn::Multi(_)),

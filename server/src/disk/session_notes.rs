@@ -11,8 +11,9 @@ use oxkeeper_replica::front::witness::{Sighting, Witness};
 use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
 use oxkeeper_store::{RealDisk, names};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The pause after a write. In a storm of connections the notes of this time share one write, and
 /// the reactors need not wake the thread.
@@ -44,6 +45,18 @@ impl Witness for NoteTaker {
     }
 }
 
+/// Returns the time after which no connection of the previous process can have made a transaction
+/// in its logs. Call it before anything is written to them. Later transactions of the same sessions
+/// have come through other servers.
+pub fn last_logged_ms(directory: &Path) -> Option<i64> {
+    /// The kernel stamps files with a clock that lags by up to a tick.
+    const TICK_MS: i64 = 10;
+    let logs = std::fs::read_dir(directory).ok()?.flatten();
+    let logs = logs.filter(|log| log.file_name().to_str().is_some_and(names::is_plain_log));
+    let newest = logs.filter_map(|log| log.metadata().ok()?.modified().ok()).max()?;
+    Some(newest.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64 + TICK_MS)
+}
+
 /// Writes notes until the queue is closed.
 pub fn run(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
@@ -52,7 +65,10 @@ pub fn run(dispatcher: &Dispatcher) {
     let mut writer = Writer::new(&RealDisk::shared(), &directory, FILE_BYTES);
     let is_open = |session| dispatcher.tree().session_timeout_ms(session).is_some();
     let mut has_warned = false;
-    while let Some(lines) = services.session_notes.take() {
+    let mut ends = services.earlier_connections_end_ms.map(|end_ms| writer.missing_ends(end_ms));
+    while let Some(lines) =
+        ends.take().filter(|ends| !ends.is_empty()).or_else(|| services.session_notes.take())
+    {
         if let Err(error) = writer.append(&lines, is_open)
             && !std::mem::replace(&mut has_warned, true)
         {

@@ -30,6 +30,9 @@ pub struct Services {
     pub store: Arc<Mutex<Store>>,
     /// Notes for `oxkeeper history` on their way to the disk.
     pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
+    /// When the connections of the previous process count as ended. `None` after a reload, which
+    /// keeps them, and for a standalone server, whose sessions cannot move.
+    pub earlier_connections_end_ms: Option<i64>,
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthNotes,
@@ -75,6 +78,7 @@ impl Services {
             busy_paths: BusyPaths::new(config.operator.busy_paths, now_ms),
             audit: None,
             session_notes: Arc::default(),
+            earlier_connections_end_ms: None,
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
             health: HealthNotes::new(now_ms, config.ensemble.is_none()),

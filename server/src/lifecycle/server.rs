@@ -9,6 +9,7 @@ use crate::disk::last_committed;
 use crate::disk::locks::LockingDisk;
 use crate::disk::recovery::{self, Recovered};
 use crate::disk::restore::{self, RestoreRequest};
+use crate::disk::session_notes;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::disk::transaction_writer::{Replayed, TransactionWriter, prepare_space};
 use crate::dispatch::dispatcher::Dispatcher;
@@ -250,6 +251,9 @@ impl Opened {
         if config.ensemble.is_some() {
             metrics.join_ensemble();
         }
+        let earlier_connections_end_ms = (config.ensemble.is_some() && heritage.is_none())
+            .then(|| session_notes::last_logged_ms(&config.log_dir()))
+            .flatten();
         let recover = || match &heritage {
             Some(it) => {
                 recovery::recover_after_reload(&config, &metrics, now, it.locks(), it.applied())
@@ -287,6 +291,7 @@ impl Opened {
         let mut services = Services::new(config, schemes, metrics, store);
         services.audit = audit;
         services.reports = reports;
+        services.earlier_connections_end_ms = earlier_connections_end_ms;
         services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
         services.secure_client_port = port_of(listeners.secure.as_ref());
         Ok(Self {

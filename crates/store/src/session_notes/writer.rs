@@ -1,11 +1,12 @@
 //! Brings notes from the threads that serve clients into the two files, and from there into a
 //! backup.
 
-use super::{Fact, Note, lines, session_of};
+use super::{Fact, Note, lines};
 use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
 use crate::names::{OLDER_SESSIONS, SESSIONS};
 use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::HashSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -144,31 +145,75 @@ impl Writer {
         Ok((file, length + first.len() as u64))
     }
 
-    /// Returns the lines of the older file that must outlive it, up to half a file.
+    /// Returns the lines of the older file that must outlive it, up to three quarters of a file.
     ///
     /// A service may keep its session for months, while short ones fill both files in a day. Its
     /// connections are therefore carried on while it is open, and for as long as the newer file has
-    /// its end. Ends themselves are not carried on, so that a session is forgotten at last.
+    /// its end. The end of a connection goes with it, or it would seem to be open. Neither counts
+    /// as a reason to carry them on again, so that a session is forgotten at last.
     fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
-        let read = |name| self.disk.read(&self.directory.join(name)).unwrap_or_default();
+        let (older, newer) = (self.read(OLDER_SESSIONS), self.read(SESSIONS));
         let is_connection =
             |note: &Note| matches!(note.fact, Fact::Connected(_) | Fact::Identified(_));
-        let ended: HashSet<SessionId> = lines(&read(SESSIONS))
-            .filter_map(|(_, line)| Note::decode(line).filter(|note| !is_connection(note)))
-            .map(|note| note.session)
-            .collect();
-        let mut kept = Vec::new();
-        for (_, line) in lines(&read(OLDER_SESSIONS)) {
-            if session_of(line).is_some_and(|id| ended.contains(&id) || is_open(id))
-                && Note::decode(line).is_some_and(|note| is_connection(&note))
-                && ((kept.len() + line.len()) as u64) < self.file_bytes / 2
-            {
-                kept.extend_from_slice(line);
-                kept.push(b'\n');
+        let sessions = |are_connections: bool| -> HashSet<SessionId> {
+            let of_kind = notes(&newer).filter(|note| is_connection(note) == are_connections);
+            of_kind.map(|note| note.session).collect()
+        };
+        let (begun, ended) = (sessions(true), sessions(false));
+        let is_needed = |id| (ended.contains(&id) && !begun.contains(&id)) || is_open(id);
+        let (mut kept, mut carried) = (Vec::new(), HashSet::default());
+        let older = notes(&older).map(|note| (note, true));
+        for (note, is_older) in older.chain(notes(&newer).map(|note| (note, false))) {
+            let has_room = |quarters| (kept.len() as u64) < self.file_bytes / 4 * quarters;
+            match &note.fact {
+                Fact::Connected(client) | Fact::Identified(client)
+                    if is_older && has_room(2) && is_needed(note.session) =>
+                {
+                    carried.insert((note.session, client.address));
+                    note.encode(&mut kept);
+                }
+                Fact::Disconnected(address)
+                    if has_room(3) && carried.remove(&(note.session, *address)) =>
+                {
+                    note.encode(&mut kept)
+                }
+                _ => {}
             }
         }
         kept
     }
+
+    /// Returns lines that end the connections which the files show as open, at `end_ms` or at
+    /// their last note. A process that is killed notes no ends.
+    pub fn missing_ends(&self, end_ms: i64) -> Vec<u8> {
+        let (older, newer) = (self.read(OLDER_SESSIONS), self.read(SESSIONS));
+        let (mut open, mut closed) = (BTreeMap::new(), HashSet::default());
+        for Note { session, time_ms, fact } in notes(&older).chain(notes(&newer)) {
+            match fact {
+                Fact::Connected(client) | Fact::Identified(client) => {
+                    open.insert((session, client.address), time_ms.max(end_ms));
+                }
+                Fact::Disconnected(address) => drop(open.remove(&(session, address))),
+                Fact::Closed => drop(closed.insert(session)),
+                Fact::Ended { .. } => {}
+            }
+        }
+        let mut ends = Vec::new();
+        for ((session, address), time_ms) in open {
+            if !closed.contains(&session) {
+                Note { session, time_ms, fact: Fact::Disconnected(address) }.encode(&mut ends);
+            }
+        }
+        ends
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        self.disk.read(&self.directory.join(name)).unwrap_or_default()
+    }
+}
+
+fn notes(file: &[u8]) -> impl Iterator<Item = Note> {
+    lines(file).filter_map(|(_, line)| Note::decode(line))
 }
 
 /// Copies what is new in the notes of one `version-2` directory to another one, which then has the
@@ -268,6 +313,27 @@ mod tests {
         }
         assert_eq!((notes(&directory, 1), notes(&directory, 2)), (vec![], vec![]));
         assert_eq!(notes(&directory, 399), [connected(399), closed(399)]);
+    }
+
+    #[test]
+    fn a_connection_never_outlives_its_end() {
+        let (disk, directory) = (RealDisk::shared(), tempfile::tempdir().unwrap());
+        let mut writer = Writer::new(&disk, directory.path(), SMALL_FILE_BYTES);
+        for note in [connected(1), connected(2), closed(2)] {
+            append(&mut writer, &note, &[1]);
+        }
+        let ends = writer.missing_ends(50);
+        writer.append(&ends, |_| true).unwrap();
+        assert_eq!(writer.missing_ends(60), b"");
+        let fact = Fact::Disconnected(([10, 0, 0, 7], 1).into());
+        let expected = [connected(1), Note { session: SessionId(1), time_ms: 50, fact }];
+        assert_eq!(super::notes(&ends).collect::<Vec<_>>(), expected[1..]);
+        for session in 3..300 {
+            append(&mut writer, &connected(session), if session < 150 { &[1] } else { &[] });
+            let found = notes(directory.path(), 1);
+            assert!(found == expected || (session >= 150 && found.is_empty()), "{found:?}");
+        }
+        assert_eq!(notes(directory.path(), 1), []);
     }
 
     #[test]
