@@ -963,6 +963,31 @@ fn escape_sequences_of_clients_reach_pipes_and_no_terminal() {
 }
 
 #[test]
+fn progress_appears_on_a_terminal_only() {
+    let server = server(Subject::Oxkeeper);
+    let directory = TemporaryDirectory::new();
+    let (file, screen) = (directory.path.join("export"), directory.path.join("screen"));
+    let (program, address) = (oxkeeper_program(), host_port(&server));
+    let line = format!("{} cli -server {address} export / {}", program.display(), file.display());
+    let start = |line: &str, screen: &Path| {
+        let mut command = Command::new("script");
+        command.args(["--quiet", "--flush", "--command", line]).arg(screen).env("TERM", "xterm");
+        command.stdin(Stdio::piped()).stdout(Stdio::null());
+        oxkeeper_testkit::ChildGuard::spawn(&mut command)
+    };
+    let shown = |screen: &Path| fs::read_to_string(screen).unwrap_or_default();
+    // The exports last until the server continues.
+    server.pause();
+    let mut piped = start(&format!("{line}2 | cat"), &screen.with_extension("piped"));
+    let mut direct = start(&line, &screen);
+    server.wait_until("the progress", || shown(&screen).matches("Exporting: 0 znodes").count() > 1);
+    server.resume();
+    assert!(direct.wait_for_exit().success() && piped.wait_for_exit().success());
+    let piped = shown(&screen.with_extension("piped"));
+    assert!(piped.contains("Exported 1 znodes") && !piped.contains("Exporting"), "{piped:?}");
+}
+
+#[test]
 fn a_refused_word_fails_and_top_leaves_no_line_in_the_log() {
     let server =
         Server::start(Subject::Oxkeeper, &Options::usual().line("4lw.commands.whitelist", "srvr"));

@@ -2,6 +2,7 @@
 //! AdminServer.
 
 use crate::health::Health;
+use crate::srvr::Srvr;
 use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
@@ -10,8 +11,6 @@ use std::time::Duration;
 
 /// Port of an AdminServer if its configuration names no other.
 pub const ADMIN_PORT: u16 = 8080;
-/// What a server answers to most words while it has no leader.
-pub const NOT_SERVING: &str = "not currently serving requests";
 /// Timeout to connect, and for each read.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -152,8 +151,9 @@ pub fn why_no_session(server: &str) -> String {
             );
         }
     };
-    let is_serving = answer.contains("Mode: ");
-    if !is_serving && !answer.contains(NOT_SERVING) && !answer.contains("is not executed because") {
+    let is_serving = Srvr(&answer).mode().is_some();
+    if !is_serving && !Srvr(&answer).is_not_serving() && !answer.contains("is not executed because")
+    {
         return format!(
             "{server} does not speak ZooKeeper: is this the port for clients? (secureClientPort \
              needs -Dzookeeper.client.secure=true)"

@@ -23,7 +23,8 @@ pub struct Console {
     pub prints_watches: AtomicBool,
     /// Whether to print JSON instead of text.
     pub is_json: bool,
-    prints_to_terminal: bool,
+    /// Whether standard output is a terminal.
+    pub prints_to_terminal: bool,
 }
 
 struct Streams {

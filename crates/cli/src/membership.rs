@@ -3,79 +3,46 @@
 
 use crate::text::{self, NumberError};
 use oxkeeper_java_text::properties::{self, trim};
-use std::fmt;
 use std::net::Ipv6Addr;
 
 /// What is wrong with a list of members. It is shown as Java's message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
+    #[error("Malformed \\uxxxx encoding.")]
     MalformedEscape,
+    #[error("Unrecognised parameter: {0}")]
     UnknownKey(String),
-    Number(NumberError),
+    #[error(transparent)]
+    Number(#[from] NumberError),
     /// The value of a `server.N` line has too many or too few parts.
+    #[error(
+        "{0} does not have the form server_config or server_config;client_config where \
+         server_config is the pipe separated list of host:port:port or host:port:port:type and \
+         client_config is port or host:port"
+    )]
     Form(String),
-    SeveralAddresses {
-        sid: i64,
-    },
-    SamePorts {
-        sid: i64,
-    },
+    #[error(
+        "Multiple address feature is disabled, but multiple addresses were specified for sid {sid}"
+    )]
+    SeveralAddresses { sid: i64 },
+    #[error(
+        "Client and election port must be different! Please update the configuration file on \
+         server.{sid}"
+    )]
+    SamePorts { sid: i64 },
     /// A port is no number.
-    Port {
-        host: String,
-        port: String,
-    },
+    #[error("Address unresolved: {host}:{port}")]
+    Port { host: String, port: String },
+    #[error("Unrecognised peertype: {0}")]
     UnknownRole(String),
+    #[error("{0} starts with '[' but has no matching ']:'")]
     UnclosedBracket(String),
+    #[error("{0} doesn't have a port after colon")]
     NoPortAfterBracket(String),
+    #[error("Observers w/o participants is an invalid configuration")]
     ObserversWithoutVoters,
+    #[error("Observers w/o quorum is an invalid configuration")]
     ObserversWithoutQuorum,
-}
-
-impl fmt::Display for MembersError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::MalformedEscape => f.write_str("Malformed \\uxxxx encoding."),
-            Self::UnknownKey(key) => write!(f, "Unrecognised parameter: {key}"),
-            Self::Number(error) => error.fmt(f),
-            Self::Form(value) => write!(
-                f,
-                "{value} does not have the form server_config or server_config;client_config \
-                 where server_config is the pipe separated list of host:port:port or \
-                 host:port:port:type and client_config is port or host:port"
-            ),
-            Self::SeveralAddresses { sid } => write!(
-                f,
-                "Multiple address feature is disabled, but multiple addresses were specified for \
-                 sid {sid}"
-            ),
-            Self::SamePorts { sid } => write!(
-                f,
-                "Client and election port must be different! Please update the configuration file \
-                 on server.{sid}"
-            ),
-            Self::Port { host, port } => write!(f, "Address unresolved: {host}:{port}"),
-            Self::UnknownRole(role) => write!(f, "Unrecognised peertype: {role}"),
-            Self::UnclosedBracket(text) => {
-                write!(f, "{text} starts with '[' but has no matching ']:'")
-            }
-            Self::NoPortAfterBracket(text) => write!(f, "{text} doesn't have a port after colon"),
-            Self::ObserversWithoutVoters => {
-                f.write_str("Observers w/o participants is an invalid configuration")
-            }
-            Self::ObserversWithoutQuorum => {
-                f.write_str("Observers w/o quorum is an invalid configuration")
-            }
-        }
-    }
-}
-
-impl std::error::Error for MembersError {}
-
-impl From<NumberError> for MembersError {
-    fn from(error: NumberError) -> Self {
-        Self::Number(error)
-    }
 }
 
 /// The value of a `server.N` line.

@@ -1,34 +1,21 @@
 //! Validates paths as Java's client does, with its messages.
 
-use std::fmt;
-
 /// Why a path is invalid. It is shown as Java's message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// The path is empty.
+    #[error("Path length must be > 0")]
     Empty,
     /// It does not begin with a slash.
+    #[error("Path must start with / character")]
     Relative,
     /// It ends with a slash.
+    #[error("Path must not end with / character")]
     TrailingSlash,
     /// It has an invalid component or character at this position, counted in UTF-16 units.
+    #[error("Invalid path string \"{path}\" caused by {reason} @{at}")]
     Invalid { path: String, at: usize, reason: &'static str },
 }
-
-impl fmt::Display for PathError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("Path length must be > 0"),
-            Self::Relative => f.write_str("Path must start with / character"),
-            Self::TrailingSlash => f.write_str("Path must not end with / character"),
-            Self::Invalid { path, at, reason } => {
-                write!(f, "Invalid path string \"{path}\" caused by {reason} @{at}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PathError {}
 
 /// Validates a path. With `is_sequential` the server will append a number.
 ///

@@ -5,7 +5,7 @@ use oxkeeper_driver::{Acl, Event, client::State};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 
 /// Formats a Stat as eleven lines, without the last newline.
 pub fn stat(stat: &Stat, zone: &Zone) -> String {
@@ -82,7 +82,8 @@ pub fn java_split(text: &str, separator: char) -> Vec<&str> {
 }
 
 /// A text that is no number of the wanted range. It is shown as the message of Java's exception.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("For input string: \"{text}\"{}", if *radix == 10 { String::new() } else { format!(" under radix {radix}") })]
 pub struct NumberError {
     text: String,
     radix: u32,
@@ -94,15 +95,6 @@ impl NumberError {
         Failure::uncaught("NumberFormatException", &self.to_string())
     }
 }
-
-impl fmt::Display for NumberError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "For input string: \"{}\"", self.text)?;
-        if self.radix == 10 { Ok(()) } else { write!(f, " under radix {}", self.radix) }
-    }
-}
-
-impl std::error::Error for NumberError {}
 
 /// Parses a number as Java's `parseInt` and `parseLong` do.
 ///

@@ -20,7 +20,6 @@ pub mod txn_text;
 pub mod txnlog;
 
 use oxkeeper_java_text::system_text;
-use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -30,7 +29,8 @@ pub const EXIT_UNEXPECTED_ERROR: u8 = 1;
 pub const EXIT_INVALID_INVOCATION: u8 = 2;
 
 /// An error that ends a tool.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     /// Exit code of the process.
     pub exit_code: u8,
@@ -54,14 +54,6 @@ impl Failure {
         Self::unexpected(format!("{}: {}", path.display(), system_text(error)))
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Failure {}
 
 /// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code
 /// is 0.

@@ -2,26 +2,35 @@
 
 use crate::entry::Gap;
 use oxkeeper_proto::Zxid;
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
 /// An error of a search or an export. Its text has the cause and, where there is one, the remedy.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A directory or file cannot be read.
+    #[error("{}: {}", .0.display(), why_unreadable(.1))]
     Unreadable(PathBuf, io::Error),
     /// This directory has neither logs nor snapshots.
+    #[error("{} has no transaction log and no snapshot. Name a dataDir or a backup", .0.display())]
     Empty(PathBuf),
     /// A record with the right checksum is no transaction, for this reason.
+    #[error("The transaction {0} cannot be decoded: {1}. A later version may have written it")]
     Undecodable(Zxid, String),
     /// The time is before the first transaction in the logs.
+    #[error("That is before the history in these files. A backup may reach further")]
     BeforeHistory,
     /// A clock has stepped back, so that the time stands for both of these zxids.
+    #[error(
+        "That time is ambiguous: a leader's clock has stepped back, and showed it both after zxid \
+         {0} and after zxid {1}. Name one of them"
+    )]
     AmbiguousTime(Zxid, Zxid),
     /// The state depends on transactions in this gap.
+    #[error("That state is in a gap of the history. {0}. Another member or a backup may have it")]
     InGap(Gap),
     /// No transaction has the zxid.
+    #[error("There is no transaction {wanted}: {}", neighbours(*below, *above))]
     NoSuchZxid {
         /// The zxid.
         wanted: Zxid,
@@ -31,6 +40,7 @@ pub enum Error {
         above: Option<Zxid>,
     },
     /// There is no snapshot from which the state can be reached.
+    #[error("{}", why_no_snapshot(*oldest, reasons))]
     NoSnapshot {
         /// The zxid of the oldest snapshot.
         oldest: Option<Zxid>,
@@ -38,74 +48,45 @@ pub enum Error {
         reasons: Vec<String>,
     },
     /// This znode did not exist after this transaction.
+    #[error("{0} did not exist at zxid {1}")]
     NoNode(String, Zxid),
     /// A snapshot lacks the ACL of this znode.
+    #[error("The snapshot lacks the ACL of {0}. Another member or a backup may have it")]
     UnknownAcl(String),
     /// [`Budget::proceed`](crate::Budget::proceed) has ended the work.
+    #[error("The search has taken too long")]
     Stopped,
     /// The znodes need more than [`Budget::memory_bytes`](crate::Budget::memory_bytes).
+    #[error("The znodes need more memory than a search may use")]
     TooLarge,
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(path, error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                write!(f, "{}: permission denied. Run this as the server's user", path.display())
-            }
-            Self::Unreadable(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Empty(path) => write!(
-                f,
-                "{} has no transaction log and no snapshot. Name a dataDir or a backup",
-                path.display()
-            ),
-            Self::Undecodable(zxid, reason) => write!(
-                f,
-                "The transaction {zxid} cannot be decoded: {reason}. A later version may have \
-                 written it"
-            ),
-            Self::BeforeHistory => {
-                f.write_str("That is before the history in these files. A backup may reach further")
-            }
-            Self::AmbiguousTime(first, last) => write!(
-                f,
-                "That time is ambiguous: a leader's clock has stepped back, and showed it both \
-                 after zxid {first} and after zxid {last}. Name one of them"
-            ),
-            Self::InGap(gap) => write!(
-                f,
-                "That state is in a gap of the history. {gap}. Another member or a backup may have \
-                 it"
-            ),
-            Self::NoSuchZxid { wanted, below, above: None } => {
-                write!(f, "There is no transaction {wanted}: the history ends with zxid {below}")
-            }
-            Self::NoSuchZxid { wanted, below, above: Some(above) } => {
-                write!(f, "There is no transaction {wanted}: zxid {below} is followed by {above}")
-            }
-            Self::NoSnapshot { oldest: None, .. } => f.write_str(
-                "There is no snapshot to begin with. Name the dataDir beside the dataLogDir",
-            ),
-            Self::NoSnapshot { oldest: Some(oldest), reasons } if reasons.is_empty() => write!(
-                f,
-                "That is before the history in these files: the oldest snapshot is of zxid \
-                 {oldest}, and older ones were purged or set aside. A backup may reach further"
-            ),
-            Self::NoSnapshot { reasons, .. } => write!(
-                f,
-                "No snapshot before that state can be used: {}. Another member or a backup may \
-                 have one",
-                reasons.join("; ")
-            ),
-            Self::NoNode(path, zxid) => write!(f, "{path} did not exist at zxid {zxid}"),
-            Self::UnknownAcl(path) => write!(
-                f,
-                "The snapshot lacks the ACL of {path}. Another member or a backup may have it"
-            ),
-            Self::Stopped => f.write_str("The search has taken too long"),
-            Self::TooLarge => f.write_str("The znodes need more memory than a search may use"),
+fn why_unreadable(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "permission denied. Run this as the server's user".into()
         }
+        _ => error.to_string(),
     }
 }
 
-impl std::error::Error for Error {}
+fn neighbours(below: Zxid, above: Option<Zxid>) -> String {
+    match above {
+        Some(above) => format!("zxid {below} is followed by {above}"),
+        None => format!("the history ends with zxid {below}"),
+    }
+}
+
+fn why_no_snapshot(oldest: Option<Zxid>, reasons: &[String]) -> String {
+    match oldest {
+        None => "There is no snapshot to begin with. Name the dataDir beside the dataLogDir".into(),
+        Some(oldest) if reasons.is_empty() => format!(
+            "That is before the history in these files: the oldest snapshot is of zxid {oldest}, \
+             and older ones were purged or set aside. A backup may reach further"
+        ),
+        Some(_) => format!(
+            "No snapshot before that state can be used: {}. Another member or a backup may have one",
+            reasons.join("; ")
+        ),
+    }
+}

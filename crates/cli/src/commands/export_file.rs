@@ -11,7 +11,6 @@ use base64::{DecodeError, Engine};
 use oxkeeper_driver::Acl;
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
-use std::fmt;
 use std::io::Read;
 
 /// Length of the longest first line. It is far less than a znode may take, so that a large JSON
@@ -19,35 +18,24 @@ use std::io::Read;
 const LONGEST_HEADER_BYTES: usize = 2 << 20;
 
 /// What is wrong with the line of a znode.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// There is no member with this name and the right type.
+    #[error("no \"{0}\"")]
     Missing(&'static str),
+    #[error(transparent)]
     Path(PathError),
+    #[error("\"dataBase64\": {0}")]
     Base64(DecodeError),
     /// The data are there twice, or are no text.
+    #[error("\"data\" and \"dataBase64\": one of them, as text")]
     Data,
+    #[error("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")]
     Acl,
     /// The member with this name has no number of its range.
+    #[error("\"{0}\" of {1}")]
     Number(&'static str, Value),
 }
-
-impl fmt::Display for NodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing(name) => write!(f, "no \"{name}\""),
-            Self::Path(error) => error.fmt(f),
-            Self::Base64(error) => write!(f, "\"dataBase64\": {error}"),
-            Self::Data => f.write_str("\"data\" and \"dataBase64\": one of them, as text"),
-            Self::Acl => {
-                f.write_str("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")
-            }
-            Self::Number(name, value) => write!(f, "\"{name}\" of {value}"),
-        }
-    }
-}
-
-impl std::error::Error for NodeError {}
 
 impl Node {
     /// Returns an id of the ACL whose hash the server has masked. It does so for a client that may

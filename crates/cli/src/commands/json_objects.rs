@@ -6,7 +6,6 @@
 
 use serde_json::Value;
 use std::collections::VecDeque;
-use std::fmt;
 use std::io::{self, BufReader, Bytes, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
@@ -27,27 +26,19 @@ pub enum ReadError {
 }
 
 /// What is wrong with an object.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Fault {
+    #[error("no JSON object: is this a file that `export` wrote?")]
     NoObject,
+    #[error("no UTF-8: save the file in that encoding")]
     NoUtf8,
+    #[error("no JSON: {0}")]
     NoJson(serde_json::Error),
+    #[error(
+        "too long: is this a file that `export` wrote? A znode may take {} MiB of it",
+        LONGEST_OBJECT_BYTES >> 20
+    )]
     TooLong,
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoObject => f.write_str("no JSON object: is this a file that `export` wrote?"),
-            Self::NoUtf8 => f.write_str("no UTF-8: save the file in that encoding"),
-            Self::NoJson(error) => write!(f, "no JSON: {error}"),
-            Self::TooLong => write!(
-                f,
-                "too long: is this a file that `export` wrote? A znode may take {} MiB of it",
-                LONGEST_OBJECT_BYTES >> 20
-            ),
-        }
-    }
 }
 
 /// The objects of a file in UTF-8 or UTF-16.

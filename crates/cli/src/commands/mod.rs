@@ -539,6 +539,7 @@ pub const OURS: &[Command] = &[
         explains_options: true,
         switches: &[
             flag("dry-run", "Print what would change, and change nothing"),
+            flag("skip-existing", "Create only the missing znodes, and keep those that exist"),
             flag(
                 "skip-keeper",
                 "Leave out /keeper, whose znodes from ClickHouse Keeper make ClickHouse hang",
@@ -547,7 +548,7 @@ pub const OURS: &[Command] = &[
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-m] [-n] [-s] [--dry-run] [--skip-keeper] file path",
+            "[-f] [-m] [-n] [-s] [--dry-run] [--skip-existing] [--skip-keeper] file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 MASKED,

@@ -6,6 +6,7 @@
 
 use super::Context;
 use crate::failure::{CallError, Failure};
+use crate::progress::Progress;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{AclRef, CreateMode, MultiOp, Operation, wire_text};
@@ -103,12 +104,13 @@ impl Sequences {
             }
         }
         lacking.sort();
+        let progress = Progress::znodes("Restoring sequence counters", None);
         let (mut left, mut behind) = (most_children, Vec::new());
         for (missing, path, wanted) in lacking {
             let error = if missing > left {
                 None
             } else {
-                raise(context, &path, missing).err().map(Failure::from)
+                raise(context, &path, missing, &progress).err().map(Failure::from)
             };
             if missing > left || error.is_some() {
                 behind.push(Behind { path, next: u64::from(wanted) - missing, wanted, error });
@@ -140,7 +142,12 @@ pub fn children_ever(stat: &Stat) -> u64 {
 }
 
 /// Raises the counter of a parent by creating and deleting `count` children.
-fn raise(context: &Context<'_>, parent: &str, count: u64) -> Result<(), CallError> {
+fn raise(
+    context: &Context<'_>,
+    parent: &str,
+    count: u64,
+    progress: &Progress,
+) -> Result<(), CallError> {
     let child = format!("{}/oxkeeper-import", if parent == "/" { "" } else { parent });
     let path = wire_text(&child);
     let open = [AclRef { perms: perms::ALL, scheme: b"world", id: b"anyone" }];
@@ -163,6 +170,7 @@ fn raise(context: &Context<'_>, parent: &str, count: u64) -> Result<(), CallErro
         if left > 0 && sent.len() < TRANSACTIONS {
             let now = left.min(at_once as u64);
             left -= now;
+            progress.add(now);
             sent.push_back(
                 context.session.send(&Operation::Multi(&operations[..2 * now as usize]), parent)?,
             );

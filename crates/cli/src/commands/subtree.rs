@@ -1,19 +1,23 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
 //! An export is no snapshot: it may contain changes that clients make meanwhile. [`mod@export`]
-//! describes the file, [`sequences`] restores the counters of sequential znodes, [`dry_run`] tells
-//! what an import would do, and [`keeper`] deals with the znodes of ClickHouse Keeper.
+//! describes the file, [`mod@import`] creates its znodes, and [`keeper`] deals with the znodes of
+//! ClickHouse Keeper.
 
-mod dry_run;
+mod import;
 mod keeper;
+mod plan;
+mod report;
 
-use super::export_file;
-use super::sequences::{self, Behind, Sequences, children_ever};
+pub(super) use import::import;
+
+use super::sequences::children_ever;
 use super::{Arguments, Context, walk};
 use crate::export::{self, Kind, Node};
-use crate::failure::{CallError, Failure, LARGE_BYTES};
+use crate::failure::{CallError, Failure};
+use crate::progress::Progress;
 use crate::{path, text};
-use oxkeeper_driver::client::{CreateMode, Operation, reply, wire_text};
+use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_java_text::system_text;
 use oxkeeper_proto::ErrorCode;
@@ -26,10 +30,6 @@ use std::path::{Path, PathBuf};
 
 /// Number of znodes with requests in flight.
 const WINDOW: usize = 256;
-/// Exit code of an import that could not restore all counters of sequential znodes.
-const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
-/// Number of parents to name in the message about them.
-const MOST_NAMED: usize = 20;
 
 pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
@@ -108,7 +108,13 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         name,
     };
     exporter.line(export::header(root))?;
+    let progress = if file.is_none() && context.console.prints_to_terminal {
+        Progress::hidden()
+    } else {
+        Progress::znodes("Exporting", None)
+    };
     walk::visit(context.session, root, false, &mut |path| {
+        progress.add(1);
         if export::is_left_out(root, path) { Ok(()) } else { exporter.ask(path) }
     })?;
     while !exporter.in_flight.is_empty() {
@@ -119,6 +125,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     out.flush()
         .and_then(|()| target.map_or(Ok(()), Target::keep))
         .map_err(|error| cannot("write", name, &error))?;
+    drop(progress);
     if let Some(name) = file {
         context.say(
             || format!("Exported {count} znodes of {root} to {name}"),
@@ -264,194 +271,11 @@ fn cannot(what: &str, file: &str, error: &io::Error) -> Failure {
     Failure::refused(format!("Cannot {what} {file}: {}", system_text(error)))
 }
 
-pub(super) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (name, root) = (arguments.operand(1), arguments.operand(2));
-    path::validate(root, false).map_err(CallError::Path)?;
-    let accepts_masked = arguments.given.has("m") || arguments.given.has("n");
-    let check = |node: &Node| if accepts_masked { Ok(()) } else { refuse_masked(name, node) };
-    if name != "-" {
-        // Read the whole file first, so that nothing is imported from a damaged one.
-        read_nodes(name, |node| check(&node))?;
-    }
-    let most = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
-    let (replaces, keeps_acl) = (arguments.given.has("f"), !arguments.given.has("n"));
-    let mut filter = keeper::KeeperFilter::new(context, root, arguments.has_switch("skip-keeper"))?;
-    let mut read_admitted = |add: &mut dyn FnMut(Node) -> Result<(), Failure>| {
-        let admit = |node| {
-            if filter.admits(&node) { check(&node).and_then(|()| add(node)) } else { Ok(()) }
-        };
-        read_nodes(name, admit).map(|()| filter.report())
-    };
-    if arguments.has_switch("dry-run") {
-        let mut plan = dry_run::Plan::new(context, root, replaces, keeps_acl)?;
-        read_admitted(&mut |node| plan.add(node))?;
-        return plan.finish(most);
-    }
-    let mut importer = Importer {
-        context,
-        root,
-        replaces,
-        keeps_acl,
-        in_flight: VecDeque::new(),
-        outcome: Outcome::default(),
-        sequences: Sequences::default(),
-    };
-    read_admitted(&mut |node| importer.add(node))?;
-    importer.take_all()?;
-    let Outcome { created, replaced, skipped } = importer.outcome;
-    let behind = importer.sequences.restore(context, most)?;
-    let paths: Vec<&str> = behind.iter().map(|behind| behind.path.as_str()).collect();
-    context.say(
-        || format!("Imported {created} znodes into {root}, replaced {replaced}, left out {skipped} ephemeral ones"),
-        || json!({"path": root, "created": created, "replaced": replaced, "skipped": skipped, "sequencesBehind": paths}),
-    );
-    if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
-}
-
 /// Returns the path that an exported znode gets.
 fn target(root: &str, node: &Node) -> String {
     match (root, node.path.as_str()) {
         (root, "") => root.to_owned(),
         ("/", below) => below.to_owned(),
         (root, below) => format!("{root}{below}"),
-    }
-}
-
-/// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
-fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
-    match node.masked_id() {
-        Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
-            "{name}: the ACL of \"{}\" has digest:{id}, whose hash was masked in the export, so \
-             that no password matches it. Export again with the permission ADMIN, open all znodes \
-             with `import -n`, or accept such ACLs with `import -m`",
-            node.path
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn numbers_begin_anew(behind: &[Behind]) -> Failure {
-    let mut message =
-        "All znodes are there, but sequence numbers begin anew below these:".to_owned();
-    for Behind { path, next, wanted, error } in behind.iter().take(MOST_NAMED) {
-        let reason =
-            error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
-        message += &format!("\n  {path}: the next one is {next}, and would be {wanted}{reason}");
-    }
-    if behind.len() > MOST_NAMED {
-        message += &format!("\n  and {} more", behind.len() - MOST_NAMED);
-    }
-    if behind.iter().any(|behind| behind.error.is_none()) {
-        message += "\n`import -f -s` carries them on, however long that takes";
-    }
-    Failure::Refused { message, exit_code: EXIT_NUMBERS_BEGIN_ANEW, error: None }
-}
-
-/// Reads an export, and passes on its znodes in order.
-fn read_nodes(name: &str, each: impl FnMut(Node) -> Result<(), Failure>) -> Result<(), Failure> {
-    let mut outcome = match name {
-        "-" => export_file::read_nodes(name, io::stdin(), each),
-        _ => export_file::read_nodes(
-            name,
-            File::open(name).map_err(|error| cannot("read", name, &error))?,
-            each,
-        ),
-    };
-    // Messages quote the file.
-    if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
-        *message = text::harmless(message);
-    }
-    outcome
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Outcome {
-    created: u64,
-    replaced: u64,
-    skipped: u64,
-}
-
-struct Importer<'a> {
-    context: &'a Context<'a>,
-    root: &'a str,
-    replaces: bool,
-    keeps_acl: bool,
-    in_flight: VecDeque<(String, Node, Pending)>,
-    outcome: Outcome,
-    sequences: Sequences,
-}
-
-impl Importer<'_> {
-    /// Imports a znode. A large one is sent alone: a server closes the connection at a request that
-    /// is too long for it, and all requests in flight then fail alike.
-    fn add(&mut self, node: Node) -> Result<(), Failure> {
-        let bytes = node.data.as_ref().map_or(0, Vec::len);
-        if bytes < LARGE_BYTES {
-            return self.node(node);
-        }
-        self.take_all()?;
-        let done = self.node(node).and_then(|()| self.take_all());
-        done.map_err(|failure| failure.explained_by_length(bytes))
-    }
-
-    fn take_all(&mut self) -> Result<(), Failure> {
-        while !self.in_flight.is_empty() {
-            self.take()?;
-        }
-        Ok(())
-    }
-
-    /// Requests the creation of a znode. The requests of a session are carried out in order, so
-    /// that parents exist before their children.
-    fn node(&mut self, node: Node) -> Result<(), Failure> {
-        if self.in_flight.len() == WINDOW {
-            self.take()?;
-        }
-        let (mode, ttl_ms) = match node.kind {
-            Kind::Persistent => (CreateMode::PERSISTENT, -1),
-            Kind::Container => (CreateMode::CONTAINER, -1),
-            Kind::Ttl(ttl_ms) => (CreateMode::PERSISTENT_WITH_TTL, ttl_ms),
-            Kind::Ephemeral(_) => {
-                self.outcome.skipped += 1;
-                return Ok(());
-            }
-        };
-        let path = target(self.root, &node);
-        self.sequences.note(&path, node.next_sequence);
-        // The root always exists.
-        if path == "/" {
-            return if self.replaces { self.replace(&path, &node) } else { Ok(()) };
-        }
-        let acl = self.acl(&node);
-        let pending = self.context.session.call_unchecked(&path, |zk| {
-            zk.send_create(&path, node.data.as_deref(), &acl, mode, ttl_ms)
-        })?;
-        self.in_flight.push_back((path, node, pending));
-        Ok(())
-    }
-
-    fn acl(&self, node: &Node) -> Vec<Acl> {
-        if self.keeps_acl { node.acl.clone() } else { Acl::open() }
-    }
-
-    fn take(&mut self) -> Result<(), Failure> {
-        let Some((path, node, pending)) = self.in_flight.pop_front() else { return Ok(()) };
-        match pending.wait() {
-            Ok(_) => self.outcome.created += 1,
-            Err(error) if error.code() == ErrorCode::NODE_EXISTS && self.replaces => {
-                self.replace(&path, &node)?
-            }
-            Err(error) => return Err(self.context.session.at(&path)(error).into()),
-        }
-        Ok(())
-    }
-
-    fn replace(&mut self, path: &str, node: &Node) -> Result<(), Failure> {
-        self.context
-            .session
-            .call(path, |zk| zk.set(path, Some(node.data.as_deref().unwrap_or_default()), -1))?;
-        self.context.session.set_acl(path, &self.acl(node), -1)?;
-        self.outcome.replaced += 1;
-        Ok(())
     }
 }

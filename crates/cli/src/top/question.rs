@@ -3,6 +3,7 @@
 
 use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::{Finding, Health};
+use crate::srvr::Srvr;
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
 use std::cell::OnceCell;
@@ -191,7 +192,7 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
     answer.read_srvr(&srvr);
     let is_ours = answer.version.ends_with(OURS);
     if answer.role.is_empty() {
-        if !srvr.contains(ask::NOT_SERVING) {
+        if !Srvr(&srvr).is_not_serving() {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
         // A server that does not serve does not tell its version, so it may not know the word.
@@ -259,24 +260,19 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
 
 impl Answer {
     fn read_srvr(&mut self, text: &str) {
-        for line in text.lines() {
-            let Some((key, value)) = line.split_once(": ") else { continue };
-            match key {
-                "Zookeeper version" => self.version = short_version(value),
-                "Latency min/avg/max" => {
-                    let mut parts = value.split('/').map(str::to_owned);
-                    self.latency = [(); 3].map(|()| parts.next().unwrap_or_default());
-                }
-                "Received" => self.received = number(value),
-                "Sent" => self.sent = number(value),
-                "Connections" => self.connections = number(value),
-                "Outstanding" => self.outstanding = number(value),
-                "Zxid" => value.clone_into(&mut self.zxid),
-                "Mode" => value.clone_into(&mut self.role),
-                "Node count" => self.znodes = number(value),
-                _ => {}
-            }
-        }
+        let srvr = Srvr(text);
+        let field = |name| srvr.field(name).unwrap_or_default();
+        let suffix = if srvr.is_oxkeeper() { OURS } else { "" };
+        self.version = format!("{}{suffix}", srvr.release().unwrap_or_default());
+        let mut latencies = field("Latency min/avg/max").split('/').map(str::to_owned);
+        self.latency = [(); 3].map(|()| latencies.next().unwrap_or_default());
+        self.received = number(field("Received"));
+        self.sent = number(field("Sent"));
+        self.connections = number(field("Connections"));
+        self.outstanding = number(field("Outstanding"));
+        self.znodes = number(field("Node count"));
+        self.zxid = field("Zxid").to_owned();
+        self.role = srvr.mode().unwrap_or_default().to_owned();
     }
 
     /// Reads what a four-letter word would have told from the AdminServer.
@@ -455,12 +451,6 @@ fn client_with_usage(client: &Value) -> Client {
 fn number(text: &str) -> u64 {
     let text = text.trim();
     text.parse().unwrap_or_else(|_| text.parse::<f64>().map_or(0, |number| number as u64))
-}
-
-fn short_version(text: &str) -> String {
-    let version = text.split(',').next().unwrap_or_default();
-    let release = version.split('-').next().unwrap_or_default();
-    if version.contains("-oxkeeper") { format!("{release}{OURS}") } else { release.to_owned() }
 }
 
 fn change(before: &Answer, after: &Answer) -> Option<Change> {

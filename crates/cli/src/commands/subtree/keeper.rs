@@ -5,6 +5,7 @@ use super::target;
 use crate::commands::Context;
 use crate::export::Node;
 use crate::failure::Failure;
+use crate::progress::Progress;
 use crate::text;
 use oxkeeper_proto::keeper::FLAGS_PATH;
 
@@ -31,23 +32,25 @@ impl<'a> KeeperFilter<'a> {
         Ok(Self { context, server_root, skips, skipped: 0 })
     }
 
-    /// Returns whether a znode is to be imported, and warns if it makes ClickHouse hang.
-    pub fn admits(&mut self, node: &Node) -> bool {
+    /// Returns whether a znode is to be imported.
+    pub fn admits(&self, node: &Node) -> bool {
+        let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
+        !self.skips || !target(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
+    }
+
+    /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.
+    pub fn note(&mut self, node: &Node, progress: &Progress) {
         let path = target(&self.server_root, node);
-        let is_keepers =
-            path.strip_prefix(ROOT).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        if is_keepers && self.skips {
+        if !self.admits(node) {
             self.skipped += 1;
-            return false;
-        }
-        if MARKS.contains(&path.as_str()) {
-            self.context.console.error(&format!(
+        } else if MARKS.contains(&path.as_str()) {
+            let warning = format!(
                 "Warning: with {path}, ClickHouse takes the server for ClickHouse Keeper and \
                  hangs. Leave {ROOT} out with `import --skip-keeper`, or delete it afterwards with \
                  `deleteall {ROOT}`"
-            ));
+            );
+            progress.suspend(|| self.context.console.error(&warning));
         }
-        true
     }
 
     /// Says how many znodes were left out, if that was asked for.

@@ -1,0 +1,268 @@
+//! `import`, in three passes over an export. The first validates the file, and the second compares
+//! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
+//! request, also after a failure.
+
+use super::keeper::KeeperFilter;
+use super::plan::{OnExisting, Plan, State};
+use super::report::{MAX_NAMED, Report};
+use super::{WINDOW, cannot, target};
+use crate::commands::sequences::{self, Behind, Sequences};
+use crate::commands::{Arguments, Context, export_file};
+use crate::export::{Kind, Node};
+use crate::failure::{CallError, Failure, LARGE_BYTES};
+use crate::progress::Progress;
+use crate::{path, text};
+use oxkeeper_driver::client::CreateMode;
+use oxkeeper_driver::{Acl, Pending};
+use oxkeeper_proto::ErrorCode;
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io;
+
+/// Exit code of an import that could not restore all counters of sequential znodes.
+const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
+
+type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
+
+pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+    let (name, root) = (arguments.operand(1), arguments.operand(2));
+    path::validate(root, false).map_err(CallError::Path)?;
+    let on_existing = match (arguments.given.has("f"), arguments.has_switch("skip-existing")) {
+        (true, true) => return Err(Failure::refused("Give -f or --skip-existing, not both")),
+        (true, false) => OnExisting::Replace,
+        (false, true) => OnExisting::Keep,
+        (false, false) => OnExisting::KeepIfSame,
+    };
+    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
+    let source = Source::validate(context, &arguments)?;
+
+    let is_dry_run = arguments.has_switch("dry-run");
+    let mut plan = Plan::new(context, root, on_existing, is_dry_run);
+    let progress = if is_dry_run && context.console.prints_to_terminal {
+        Progress::hidden()
+    } else {
+        Progress::znodes("Checking", Some(source.count))
+    };
+    source.read(&mut |node| plan.add(node).map(|()| progress.add(1)))?;
+    plan.take_all()?;
+    drop(progress);
+    source.filter.report();
+    if is_dry_run {
+        return plan.print(max_children);
+    }
+    let (states, sequences) = plan.approve()?;
+
+    let report = Report::new(root, states.len() as u64, source.count - states.len() as u64);
+    let mut importer = Importer { context, root, on_existing, in_flight: VecDeque::new(), report };
+    let (progress, mut states) = (Progress::znodes("Importing", Some(source.count)), states.iter());
+    let read = source.read(&mut |node| {
+        progress.add(1);
+        if !matches!(node.kind, Kind::Ephemeral(_)) {
+            let changed = || Failure::refused(format!("{name} has changed during the import"));
+            importer.add(node, *states.next().ok_or_else(changed)?);
+        }
+        importer.report.failure().map_or(Ok(()), |failure| Err(failure.clone()))
+    });
+    importer.take_all();
+    drop(progress);
+    let report = importer.report;
+    match report.failure().cloned().or(read.err()) {
+        Some(failure) => Err(report.print_incomplete(context, failure)),
+        None => restore_counters(context, &report, sequences, max_children),
+    }
+}
+
+fn restore_counters(
+    context: &Context<'_>,
+    report: &Report<'_>,
+    sequences: Sequences,
+    max_children: u64,
+) -> Result<(), Failure> {
+    let restored = sequences.restore(context, max_children);
+    let behind = restored.map_err(|failure| report.print_incomplete(context, failure))?;
+    report.print(context, &behind);
+    if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
+}
+
+/// A valid export, which can be read several times.
+struct Source<'a> {
+    name: &'a str,
+    /// The znodes of standard input or a pipe. A file is read again instead.
+    held: Option<Vec<Node>>,
+    filter: KeeperFilter<'a>,
+    opens_acls: bool,
+    /// The number of znodes that [`Self::read`] passes on.
+    count: u64,
+}
+
+impl<'a> Source<'a> {
+    fn validate(context: &'a Context<'a>, arguments: &'a Arguments) -> Result<Self, Failure> {
+        let (name, opens_acls) = (arguments.operand(1), arguments.given.has("n"));
+        let skips_keeper = arguments.has_switch("skip-keeper");
+        let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper)?;
+        let is_file = name != "-" && fs::metadata(name).is_ok_and(|metadata| metadata.is_file());
+        let (mut held, mut count) = ((!is_file).then(Vec::new), 0);
+        // Standard input may be the terminal.
+        let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
+        read_nodes(name, &mut |node| {
+            progress.add(1);
+            filter.note(&node, &progress);
+            if filter.admits(&node) {
+                if !opens_acls && !arguments.given.has("m") {
+                    refuse_masked(name, &node)?;
+                }
+                count += 1;
+                if let Some(held) = &mut held {
+                    held.push(node);
+                }
+            }
+            Ok(())
+        })?;
+        Ok(Self { name, held, filter, opens_acls, count })
+    }
+
+    /// Passes on the znodes in order, with the ACLs that they are to get.
+    fn read(&self, each: Visitor<'_>) -> Result<(), Failure> {
+        let mut admit = |mut node: Node| {
+            if self.opens_acls {
+                node.acl = Acl::open();
+            }
+            if self.filter.admits(&node) { each(node) } else { Ok(()) }
+        };
+        match &self.held {
+            Some(nodes) => nodes.iter().cloned().try_for_each(admit),
+            None => read_nodes(self.name, &mut admit),
+        }
+    }
+}
+
+/// Reads an export, and passes on its znodes in order.
+fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
+    let mut outcome = match name {
+        "-" => export_file::read_nodes(name, io::stdin(), each),
+        _ => export_file::read_nodes(
+            name,
+            File::open(name).map_err(|error| cannot("read", name, &error))?,
+            each,
+        ),
+    };
+    // Messages quote the file.
+    if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
+        *message = text::harmless(message);
+    }
+    outcome
+}
+
+/// Refuses an ACL that would lock out a user. Exports of Oxkeeper 0.1.0 may have them.
+fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
+    match node.masked_id() {
+        Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
+            "{name}: the ACL of \"{}\" has digest:{id}, whose hash was masked in the export, so \
+             that no password matches it. Export again with the permission ADMIN, open all znodes \
+             with `import -n`, or accept such ACLs with `import -m`",
+            node.path
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn numbers_begin_anew(behind: &[Behind]) -> Failure {
+    let mut message =
+        "All znodes are there, but sequence numbers begin anew below these:".to_owned();
+    for Behind { path, next, wanted, error } in behind.iter().take(MAX_NAMED) {
+        let reason =
+            error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
+        message += &format!("\n  {path}: the next one is {next}, and would be {wanted}{reason}");
+    }
+    if behind.len() > MAX_NAMED {
+        message += &format!("\n  and {} more", behind.len() - MAX_NAMED);
+    }
+    if behind.iter().any(|behind| behind.error.is_none()) {
+        message += "\n`import -f -s` carries them on, however long that takes";
+    }
+    Failure::Refused { message, exit_code: EXIT_NUMBERS_BEGIN_ANEW, error: None }
+}
+
+struct Importer<'a> {
+    context: &'a Context<'a>,
+    root: &'a str,
+    on_existing: OnExisting,
+    in_flight: VecDeque<(String, Node, Pending)>,
+    report: Report<'a>,
+}
+
+impl Importer<'_> {
+    /// Imports a znode, unless an earlier one turns out to have failed.
+    fn add(&mut self, node: Node, state: State) {
+        // A server closes the connection at a request that is too long for it, and all requests in
+        // flight then fail alike. So a large znode is sent alone.
+        let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_BYTES);
+        while self.in_flight.len() >= if is_large { 1 } else { WINDOW } {
+            self.take();
+        }
+        if self.report.failure().is_some() {
+            return;
+        }
+        let path = target(self.root, &node);
+        match state {
+            State::Missing => self.create(path, node),
+            State::Exists { has_same_acl } => self.keep_or_replace(&path, &node, has_same_acl),
+        }
+        if is_large {
+            self.take_all();
+        }
+    }
+
+    /// Requests the creation of a znode. The requests of a session are carried out in order, so
+    /// that parents exist before their children.
+    fn create(&mut self, path: String, node: Node) {
+        let (mode, ttl_ms) = match node.kind {
+            Kind::Container => (CreateMode::CONTAINER, -1),
+            Kind::Ttl(ttl_ms) => (CreateMode::PERSISTENT_WITH_TTL, ttl_ms),
+            Kind::Persistent | Kind::Ephemeral(_) => (CreateMode::PERSISTENT, -1),
+        };
+        let sent = self.context.session.call_unchecked(&path, |zk| {
+            zk.send_create(&path, node.data.as_deref(), &node.acl, mode, ttl_ms)
+        });
+        match sent {
+            Ok(pending) => self.in_flight.push_back((path, node, pending)),
+            Err(error) => self.report.fail(&path, &node, "create", error),
+        }
+    }
+
+    fn take_all(&mut self) {
+        while !self.in_flight.is_empty() {
+            self.take();
+        }
+    }
+
+    fn take(&mut self) {
+        let Some((path, node, pending)) = self.in_flight.pop_front() else { return };
+        match pending.wait().map_err(self.context.session.at(&path)) {
+            Ok(_) => self.report.created += 1,
+            // Another client has created it since the check.
+            Err(error)
+                if error.is(ErrorCode::NODE_EXISTS)
+                    && self.on_existing != OnExisting::KeepIfSame =>
+            {
+                self.keep_or_replace(&path, &node, false)
+            }
+            Err(error) => self.report.fail(&path, &node, "create", error),
+        }
+    }
+
+    fn keep_or_replace(&mut self, path: &str, node: &Node, has_same_acl: bool) {
+        if self.on_existing != OnExisting::Replace {
+            self.report.kept += 1;
+            return;
+        }
+        let (session, data) = (self.context.session, node.data.as_deref().unwrap_or_default());
+        if let Err(error) = session.call(path, |zk| zk.set(path, Some(data), -1)) {
+            self.report.fail(path, node, "setData", error);
+        } else if !has_same_acl && let Err(error) = session.set_acl(path, &node.acl, -1) {
+            self.report.fail(path, node, "setACL", error);
+        } else {
+            self.report.replaced += 1;
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! What an import has done to each znode, and how it says so.
+
+use crate::commands::Context;
+use crate::commands::sequences::Behind;
+use crate::export::Node;
+use crate::failure::{CallError, Failure};
+use oxkeeper_proto::ErrorCode;
+use serde_json::{Value, json};
+
+/// The number of znodes that a text names. JSON names all.
+pub const MAX_NAMED: usize = 20;
+
+/// The results of the znodes that an import has reached, which are the first ones of its file.
+pub struct Report<'a> {
+    root: &'a str,
+    /// The znodes to import, without the ephemeral ones.
+    total: u64,
+    ephemerals: u64,
+    pub created: u64,
+    pub replaced: u64,
+    pub kept: u64,
+    failed: Vec<Failed>,
+}
+
+/// A request that has not succeeded.
+struct Failed {
+    path: String,
+    operation: &'static str,
+    /// Whether it got no reply, so that the server may have carried it out.
+    is_unknown: bool,
+    failure: Failure,
+}
+
+impl<'a> Report<'a> {
+    pub fn new(root: &'a str, total: u64, ephemerals: u64) -> Self {
+        Self { root, total, ephemerals, created: 0, replaced: 0, kept: 0, failed: Vec::new() }
+    }
+
+    pub fn fail(&mut self, path: &str, node: &Node, operation: &'static str, error: CallError) {
+        let is_unknown = [ErrorCode::CONNECTION_LOSS, ErrorCode::SESSION_EXPIRED]
+            .into_iter()
+            .any(|code| error.is(code));
+        let bytes = node.data.as_ref().map_or(0, Vec::len);
+        let failure = Failure::from(error).explained_by_length(bytes);
+        self.failed.push(Failed { path: path.to_owned(), operation, is_unknown, failure });
+    }
+
+    /// Returns the first failure.
+    pub fn failure(&self) -> Option<&Failure> {
+        self.failed.first().map(|failed| &failed.failure)
+    }
+
+    /// Prints the summary of a complete import.
+    pub fn print(&self, context: &Context<'_>, behind: &[Behind]) {
+        let mut summary = self.summary_value();
+        summary["sequencesBehind"] = behind.iter().map(|behind| behind.path.as_str()).collect();
+        context.say(|| self.summary_text(), || summary);
+    }
+
+    /// Prints what a failed import has done, and returns the failure with the way to continue.
+    pub fn print_incomplete(&self, context: &Context<'_>, mut failure: Failure) -> Failure {
+        let reached = self.created + self.replaced + self.kept + self.failed.len() as u64;
+        let (total, not_attempted) = (self.total, self.total - reached);
+        let unknown = self.failed.iter().filter(|failed| failed.is_unknown).count();
+        let text = || {
+            let mut lines: Vec<String> =
+                self.failed.iter().take(MAX_NAMED).map(Failed::line).collect();
+            if self.failed.len() > MAX_NAMED {
+                lines.push(format!("and {} more", self.failed.len() - MAX_NAMED));
+            }
+            lines.push(self.summary_text());
+            lines.push(format!(
+                "Of {total} znodes, {} failed, {unknown} have an unknown result, and the last \
+                 {not_attempted} were not attempted. Sequence counters are not restored yet",
+                self.failed.len() - unknown
+            ));
+            lines.join("\n")
+        };
+        context.say(text, || {
+            let mut summary = self.summary_value();
+            summary["incomplete"] = true.into();
+            summary["notAttempted"] = not_attempted.into();
+            for (key, is_unknown) in [("failed", false), ("unknown", true)] {
+                let listed = self.failed.iter().filter(|failed| failed.is_unknown == is_unknown);
+                summary[key] = listed.map(Failed::value).collect();
+            }
+            summary
+        });
+        if let Failure::Refused { message, .. } = &mut failure {
+            *message += &format!(
+                "\nThe import is incomplete: {} of {total} znodes were created and {} replaced. \
+                 Remove the cause, and run it again to continue",
+                self.created, self.replaced
+            );
+        }
+        failure
+    }
+
+    fn summary_text(&self) -> String {
+        let Self { root, created, replaced, ephemerals, kept, .. } = self;
+        let kept = if *kept > 0 { format!(", kept {kept} existing ones") } else { String::new() };
+        format!(
+            "Imported {created} znodes into {root}, replaced {replaced}, left out {ephemerals} \
+             ephemeral ones{kept}"
+        )
+    }
+
+    fn summary_value(&self) -> Value {
+        let Self { root, created, replaced, ephemerals, kept, .. } = self;
+        let mut summary =
+            json!({"path": root, "created": created, "replaced": replaced, "skipped": ephemerals});
+        if *kept > 0 {
+            summary["kept"] = (*kept).into();
+        }
+        summary
+    }
+}
+
+impl Failed {
+    fn line(&self) -> String {
+        let Self { path, operation, is_unknown, failure } = self;
+        let result = if *is_unknown { "unknown" } else { "failed" };
+        let done = if *operation == "setACL" { "data replaced; " } else { "" };
+        format!("{result:8} {path}  ({done}{operation}: {})", failure.message())
+    }
+
+    fn value(&self) -> Value {
+        json!({"path": self.path, "operation": self.operation, "message": self.failure.message()})
+    }
+}
