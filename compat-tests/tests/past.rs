@@ -320,6 +320,80 @@ fn a_deleteall_is_found_and_undone() {
 }
 
 #[test]
+fn an_import_checks_first_accounts_for_a_failure_and_continues() {
+    let server = Server::start(Subject::Oxkeeper, &options());
+    let mut client = Client::open(server.address(), 60_000);
+    let children = (0..600).map(|number| format!("/app/t{number:03}"));
+    for path in ["/app", "/app/a", "/app/a/b"].map(String::from).into_iter().chain(children) {
+        client.write(&request::create(&path, "old"));
+    }
+    let changed = client.write(&request::set_data("/app", Some(b"bad"), -1));
+    let export = |options: &str| {
+        output(&server, &format!("history --from DATA --export {options}--before {changed} /app"))
+    };
+    let (all, one) = (export(""), export("--only "));
+    let import = |options: &str, input: &str| {
+        tool(&server, &format!("cli -server SERVER {options} - /app"), input)
+    };
+    let read = |command: &str| output(&server, &format!("cli -server SERVER {command}"));
+    let count = || read("getAllChildrenNumber /app").lines().last().map(str::to_owned);
+
+    output(&server, "cli -server SERVER deleteall /app");
+    client.write(&request::create("/app", "new"));
+    let conflict = import("import", &all);
+    assert_eq!((conflict.code, &*conflict.errors), (Some(1), "Node already exists: /app\n"));
+    assert!(conflict.output.contains("exists   /app  (other data)\nNothing was imported"));
+    let cut = import("import -f", all.trim_end().rsplit_once('\n').expect("lines").0);
+    let orphan = import("import -f", &all.replace("/t599", "/none/t599"));
+    assert_eq!((cut.code, orphan.code, count()), (Some(1), Some(1), Some("0".to_owned())));
+    assert_eq!(read("get --value /app"), "new");
+
+    // The third znode cannot be created, which shows only when further ones are in flight.
+    client.write(&request::create_acl("/app/a", &[wire::acl(17, "world", "anyone")]));
+    let stopped = import("--json import --skip-existing", &all);
+    let report: serde_json::Value = serde_json::from_str(&stopped.output).expect("JSON");
+    let number = |key: &str| report[key].as_u64().expect(key);
+    assert_eq!((stopped.code, &report["failed"][0]["path"]), (Some(1), &"/app/a/b".into()));
+    assert_eq!((number("kept"), number("created") + number("notAttempted")), (2, 600));
+    assert_eq!(count(), Some((1 + number("created")).to_string()));
+
+    client.write(&request::set_acl("/app/a", &wire::open(), -1));
+    assert_eq!(import("import --skip-existing", &all).code, Some(0));
+    assert_eq!((count(), read("get --value /app")), (Some("602".to_owned()), "new".to_owned()));
+
+    assert_eq!(import("import -f", &one).code, Some(0));
+    assert_eq!([read("get --value /app"), read("get --value /app/a")], ["old", "d"]);
+    client.write(&request::delete("/app/a/b", -1));
+    client.write(&request::set_data("/app/a", Some(b"old"), -1));
+    let again = import("import", &all).output;
+    assert!(again.contains("Imported 1 znodes") && again.contains("kept 602 existing"), "{again}");
+}
+
+#[test]
+fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
+    let mut ensemble = Ensemble::new("past", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    ensemble.start_led_by(2);
+    let (connection, session) = connect(ensemble.address(0), None, 60_000).expect("a session");
+    let mut first = Client { connection, session: SessionId(session.id), xid: 0 };
+    first.write(&request::create("/moved", "1"));
+    let clients = |ensemble: &Ensemble| -> Vec<bool> {
+        let changes = objects(&ensemble.members[0].server, "--from DATA /moved", "change");
+        changes.iter().map(|change| !change["client"].is_null()).collect()
+    };
+    wait_until("the note of the client", || clients(&ensemble) == [true]);
+    let status = output(&ensemble.members[1].server, "status --cluster SERVER");
+    assert_eq!(status.lines().filter(|line| line.contains(" connections ")).count(), 3, "{status}");
+
+    ensemble.kill(0);
+    // The end of the connection is known to a tick of the kernel's clock.
+    std::thread::sleep(std::time::Duration::from_millis(20));
+    let (connection, _) = connect(ensemble.address(1), Some(&session), 60_000).expect("resumed");
+    Client { connection, ..first }.write(&request::set_data("/moved", Some(b"2"), -1));
+    ensemble.start(0);
+    wait_until("the end of the connection", || clients(&ensemble) == [true, false]);
+}
+
+#[test]
 fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
     for subject in [Subject::Oxkeeper, Subject::Java39] {
         let mut server = Server::start(subject, &options().line("dataLogDir", "logs"));
@@ -370,11 +444,19 @@ fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
             ("--since 2026-10-25T02:30 /", 2, "ambiguous"),
             ("--since 0x5 --until 0x4 /", 2, "later than"),
             ("--export --at 0x999 /", 1, "the history ends with"),
+            ("--since 0x999 /", 1, "the history ends with"),
+            ("--since 2026 /", 2, "the history has zxids"),
             ("--aside none /", 2, "No logs were set aside"),
             ("--json --export /none", 1, "\"type\":\"error\""),
         ] {
             refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
         }
+        for since in ["20200101", "2h", "-2h", "yesterday"] {
+            let arguments = format!("--config zoo.cfg --since {since} /own");
+            assert_eq!(objects(&server, &arguments, "change").len(), 1, "{since}");
+        }
+        let restore = "restore --from backup --check --to-time 2026-10-25T02:30";
+        refusal(&server, restore, 2, "the clocks were set back");
         refusal(&server, "history --from nowhere /", 1, "No such file or directory");
         refusal(&server, "history --from . /", 1, "no transaction log and no snapshot");
         server.kill();

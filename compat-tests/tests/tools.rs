@@ -726,7 +726,8 @@ fn backed_up_under_load(subject: Subject) {
     for (name, extra, wanted) in [
         ("z0", &["--to-zxid", "1"][..], "holds a state already"),
         ("never", &["--to-zxid", "0x7fffffff00000001"], "is not there"),
-        ("never", &["--to-time", "yesterday"], "is no time"),
+        ("never", &["--to-time", "never"], "is no time"),
+        ("never", &["--to-time", "01/02/2026"], "ambiguous"),
         ("never", &["--to-zxid", "x"], "is no zxid"),
     ] {
         let (_, outcome) = restore(at, name, extra);

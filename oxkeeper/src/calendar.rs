@@ -1,7 +1,5 @@
-//! Times in the time zone of the user: printed as Java prints them, and read as users write them.
+//! Prints times in the time zone of the user. [`crate::when`] reads them again.
 
-use jiff::civil::{Time, date};
-use jiff::fmt::temporal::Pieces;
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{Civil, JavaDate, Zone};
@@ -23,7 +21,7 @@ impl Local {
         &self.0
     }
 
-    /// Formats a time by ISO 8601 with its offset, which [`parse_time_ms`] reads again.
+    /// Formats a time by ISO 8601 with its offset.
     pub fn iso(&self, epoch_ms: i64) -> String {
         let seconds = epoch_ms.div_euclid(1000);
         let offset_seconds = self.0.offset_seconds(seconds);
@@ -80,29 +78,6 @@ impl Calendar for Local {
     }
 }
 
-/// Parses milliseconds since 1970, or a time of ISO 8601 such as `2026-11-23T03:45:32Z`. Without
-/// an offset, the time is in the zone of the user.
-pub fn parse_time_ms(text: &str, local: &Local) -> Option<i64> {
-    // Shorter numbers are probably seconds or a date, and would be misread.
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse().ok().filter(|_| text.len() > 10);
-    }
-    let pieces =
-        Pieces::parse(text).ok().filter(|pieces| pieces.time_zone_annotation().is_none())?;
-    let time = pieces.time().unwrap_or(Time::midnight());
-    let whole = pieces.date().at(time.hour(), time.minute(), time.second(), 0);
-    let seconds = whole.duration_since(date(1970, 1, 1).at(0, 0, 0, 0)).as_secs();
-    let offset_seconds = match pieces.to_numeric_offset() {
-        Some(offset) => offset.seconds(),
-        None => {
-            // The offset depends on the result, so it is looked up twice.
-            let guess = local.0.offset_seconds(seconds);
-            local.0.offset_seconds(seconds - i64::from(guess))
-        }
-    };
-    Some((seconds - i64::from(offset_seconds)) * 1000 + i64::from(time.millisecond()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,30 +108,6 @@ mod tests {
             assert_eq!(calendar.date(epoch_ms), date);
             assert_eq!(calendar.short_date_long_time(epoch_ms), short);
             assert_eq!(calendar.medium(epoch_ms), medium);
-        }
-    }
-
-    #[test]
-    fn times_are_read_as_users_write_them() {
-        let local = Local(Zone::utc());
-        for (text, expected) in [
-            ("1970-01-01", Some(0)),
-            ("1795405532999", Some(1_795_405_532_999)),
-            ("2026-11-23T03:45:32Z", Some(1_795_405_532_000)),
-            ("2026-11-23 03:45:32.5", Some(1_795_405_532_500)),
-            ("2026-11-23T04:45:32+01:00", Some(1_795_405_532_000)),
-            ("2026-11-22T22:15:32-0530", Some(1_795_405_532_000)),
-            ("2024-02-29T00:00", Some(1_709_164_800_000)),
-            ("yesterday", None),
-            ("2026-13-01", None),
-            ("2026-02-31", None),
-            ("1795405532", None),
-            ("2026-11-23T03:45:32[Europe/Berlin]", None),
-            ("2026-11-23T25:00", None),
-            ("2026-11-23T03:45:32Zulu", None),
-            ("", None),
-        ] {
-            assert_eq!(parse_time_ms(text, &local), expected, "{text}");
         }
     }
 }

@@ -74,6 +74,36 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
     })
 }
 
+/// In the image, gives `oxkeeper cli` and `oxkeeper preflight` the authentication options that
+/// `zkCli.sh` and `zkServer.sh` have there.
+pub fn add_auth_options(arguments: &mut Vec<String>) {
+    insert_auth_options(arguments, &variable_or_file);
+}
+
+fn insert_auth_options(arguments: &mut Vec<String>, variable: Variable<'_>) {
+    let is_image = ["ZOO_CONF_DIR", "ZOO_DATA_DIR"].iter().all(|name| variable(name).is_some());
+    if !is_image || arguments.iter().any(|word| word.starts_with(JAAS_OPTION)) {
+        return;
+    }
+    let is_own_file = |word: &String| {
+        let files = [Path::new(word), &configuration_file(variable)].map(fs::canonicalize);
+        matches!(files, [Ok(named), Ok(own)] if named == own)
+    };
+    let options = match arguments.first().map(String::as_str) {
+        Some("cli") => Vec::from_iter(login_of("Client {", variable)),
+        Some("preflight") if arguments.iter().any(is_own_file) => server_auth_options(variable),
+        _ => return,
+    };
+    arguments.splice(1..1, options);
+}
+
+fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
+    // A zoo.cfg that was not made from the variables lacks these lines.
+    let lines = protection::login_lines(variable).into_iter();
+    let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
+    login_of("Server {", variable).into_iter().chain(lines).collect()
+}
+
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
 /// Returns the option that names the JAAS file of this container, if there is one with this section
@@ -261,13 +291,7 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
                 Ok(set) => {
                     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
                     let options =
-                        log_options(&variable).into_iter().chain(login_of("Server {", &variable));
-                    // A zoo.cfg that was not made from the variables lacks these lines.
-                    let options = options.chain(
-                        protection::login_lines(&variable)
-                            .into_iter()
-                            .map(|line| format!("-Dzookeeper.{line}")),
-                    );
+                        log_options(&variable).into_iter().chain(server_auth_options(&variable));
                     let arguments = options.chain([file.display().to_string()]);
                     oxkeeper_server::main_with(arguments, variable)
                 }
@@ -353,14 +377,40 @@ fn status(file: &Path) -> Result<u8, Failure> {
     }
     let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS))
         .unwrap_or_default();
-    match answer.lines().find(|line| line.contains("Mode")) {
+    match oxkeeper_cli::srvr::Srvr(&answer).mode() {
         Some(mode) => {
-            say!("{mode}");
+            say!("Mode: {mode}");
             Ok(0)
         }
         None => {
             say!("Error contacting service. It is probably not running.");
             Ok(1)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tools_in_the_image_get_its_jaas_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let conf = directory.path().display().to_string();
+        fs::write(directory.path().join("zoo.cfg"), "").unwrap();
+        fs::write(directory.path().join(protection::JAAS_FILE), "Server {};Client {};").unwrap();
+        let in_image = |name: &str| name.ends_with("_DIR").then(|| conf.clone());
+        let option = format!("{JAAS_OPTION}{conf}/{}", protection::JAAS_FILE);
+        for (line, variable, is_added) in [
+            ("cli ls /".to_owned(), &in_image as Variable<'_>, true),
+            (format!("preflight {conf}/zoo.cfg"), &in_image, true),
+            ("preflight other.cfg".to_owned(), &in_image, false),
+            (format!("cli {JAAS_OPTION}own ls /"), &in_image, false),
+            ("cli ls /".to_owned(), &|_| None, false),
+        ] {
+            let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            insert_auth_options(&mut words, variable);
+            assert_eq!(words[1] == option, is_added, "{line}");
         }
     }
 }

@@ -12,7 +12,6 @@ use oxkeeper_datadir::{
 };
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_monitor::version;
-use oxkeeper_proto::Zxid;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -108,12 +107,10 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
     let calendar = Local::new();
     let mut out = output::buffered();
     if let (true, Some(text)) = (parsed.has("c"), parsed.value("z")) {
-        let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0);
-        let zxid = zxid.ok_or_else(|| {
-            Failure::unexpected(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
-        })?;
+        let zxid = crate::when::zxid(text)
+            .map_err(|error| Failure::unexpected(format!("-z {text}: {error}")))?;
         // Java reports the error and exits with 0.
-        txnlog::chop(path, Zxid(zxid), &mut out, &mut io::stderr())?;
+        txnlog::chop(path, zxid, &mut out, &mut io::stderr())?;
     } else if parsed.has("r") {
         let recovery = Recovery { yes: parsed.has("y"), verbose: parsed.has("v") };
         let done = txnlog::recover(path, recovery, &calendar, &mut io::stdin().lock(), &mut out);

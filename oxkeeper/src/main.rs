@@ -33,6 +33,7 @@ mod output;
 mod preflight;
 mod security;
 mod status;
+mod when;
 mod words;
 
 use oxkeeper_config::jvm;
@@ -64,6 +65,7 @@ fn main() -> ExitCode {
     if let Some(code) = container::run(&program, &arguments) {
         return code;
     }
+    container::add_auth_options(&mut arguments);
     if let Some(code) = commands::run(&arguments) {
         return code;
     }

@@ -1,11 +1,13 @@
 //! `oxkeeper status`: the role and health of each server. [`view`] finds out what a server knows of
 //! its ensemble, and [`split_brain`] compares these views.
 
+mod cluster;
 mod split_brain;
 mod view;
 
-use crate::words::{address, ask, value};
+use crate::words::{address, ask};
 use oxkeeper_cli::health::{self, Finding, Health};
+use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_datadir::Failure;
 use split_brain::Conflict;
 use std::time::Duration;
@@ -27,9 +29,8 @@ impl Answers {
     fn ask(host: &str, port: u16, timeout: Duration) -> Self {
         let srvr = ask(host, port, "srvr", timeout);
         // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
-        let may_be_oxkeeper = srvr
-            .as_ref()
-            .is_ok_and(|text| text.contains("-oxkeeper") || text.contains("not currently serving"));
+        let may_be_oxkeeper =
+            srvr.as_ref().is_ok_and(|text| Srvr(text).is_oxkeeper() || Srvr(text).is_not_serving());
         let hlth = may_be_oxkeeper.then(|| ask(host, port, "hlth", timeout).ok()).flatten();
         Self { srvr, hlth }
     }
@@ -43,6 +44,14 @@ fn listed(arguments: &[String]) -> Vec<&str> {
             list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')
         })
         .collect()
+}
+
+/// Does the same as [`run`] for the given servers and all members that they list.
+pub fn run_cluster(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
+    let cluster::Cluster { servers, problems } = cluster::discover(&listed(arguments), timeout)?;
+    let code = run(&servers, timeout)?;
+    problems.iter().for_each(|problem| say!("warning: {problem}"));
+    Ok(code.max(u8::from(!problems.is_empty())))
 }
 
 /// Prints one line for each server with its role and state, and below them what is wrong. The exit
@@ -69,9 +78,8 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
             findings.extend(health.findings.into_iter().map(|finding| (server, finding)));
         }
         match answer {
-            Ok(answer) if value(&answer, "Mode").is_some() => {
-                let field = |name: &str| value(&answer, name).unwrap_or("?").to_owned();
-                let version = field("Zookeeper version");
+            Ok(answer) if Srvr(&answer).mode().is_some() => {
+                let field = |name: &str| Srvr(&answer).field(name).unwrap_or("?").to_owned();
                 say!(
                     "{server:width$}  {:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} \
                      ms (min/avg/max)  {}",
@@ -80,7 +88,7 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
                     field("Node count"),
                     field("Zxid"),
                     health::latencies(&field("Latency min/avg/max")),
-                    version.split(',').next().unwrap_or_default()
+                    Srvr(&answer).version().unwrap_or("?")
                 );
             }
             Ok(answer) => {

@@ -104,11 +104,6 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Returns the value of a line `name: value`.
-pub fn value<'a>(answer: &'a str, name: &str) -> Option<&'a str> {
-    answer.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

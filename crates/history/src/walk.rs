@@ -69,6 +69,21 @@ impl History<'_> {
         walk.finish()
     }
 
+    /// Returns the highest zxid in the files.
+    ///
+    /// # Errors
+    /// A log cannot be read, or the budget is spent.
+    pub fn last_zxid(&self) -> Result<Zxid, Error> {
+        let mut last = self.newest_name();
+        self.walk(last, |step| {
+            if let Step::Record(at, _) = step {
+                last = last.max(at.zxid);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(last)
+    }
+
     /// Returns whether a snapshot proves a transaction between two zxids. Any epoch may follow any
     /// other, so the zxids in the logs do not show that the end of an epoch is missing.
     fn has_snapshot_between(&self, last: Zxid, next: Zxid) -> Result<bool, Error> {

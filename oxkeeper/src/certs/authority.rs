@@ -6,7 +6,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
 };
-use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -16,29 +15,16 @@ pub const SECONDS_PER_DAY: i64 = 86_400;
 const BACKDATED_SECONDS: i64 = 3600;
 
 /// Why no certificate was made.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The key or the certificate of an authority is not one that was made here.
+    #[error("they are not a pair that `oxkeeper certs` has made")]
     Foreign,
     /// A name cannot stand in a certificate.
+    #[error("{0:?} cannot stand in a certificate")]
     Name(String),
-    Library(rcgen::Error),
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Foreign => f.write_str("they are not a pair that `oxkeeper certs` has made"),
-            Self::Name(name) => write!(f, "{name:?} cannot stand in a certificate"),
-            Self::Library(error) => write!(f, "no certificate can be made: {error}"),
-        }
-    }
-}
-
-impl From<rcgen::Error> for Error {
-    fn from(error: rcgen::Error) -> Self {
-        Self::Library(error)
-    }
+    #[error("no certificate can be made: {0}")]
+    Library(#[from] rcgen::Error),
 }
 
 /// Whom a certificate is for.

@@ -1,8 +1,8 @@
 //! What the subcommands do with their parsed arguments. Each returns the exit code.
 
 use super::{SUBCOMMANDS, command_of, program};
-use crate::calendar::{Local, parse_time_ms};
-use crate::{java, load, locate, manual, output, preflight, words};
+use crate::calendar::Local;
+use crate::{java, load, locate, manual, output, preflight, when, words};
 use clap::ArgMatches;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
@@ -34,11 +34,8 @@ fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
     Directories { log: log.map_or_else(|| data.clone(), Path::to_owned), data }
 }
 
-fn zxid(text: &str) -> Result<Zxid, Failure> {
-    let zxid = txnlog::decode_long(text).filter(|zxid| *zxid >= 0).map(Zxid);
-    zxid.ok_or_else(|| {
-        Failure::usage(format!("{text} is no zxid: give it as 0x100000005 or in decimal"))
-    })
+fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
+    when::zxid(text).map_err(|error| Failure::usage(format!("--{option} {text}: {error}")))
 }
 
 pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -54,7 +51,9 @@ pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
-    crate::status::run(&texts(matches, "server"), wait(matches))
+    let run =
+        if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
+    run(&texts(matches, "server"), wait(matches))
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -122,7 +121,7 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
                 Ok(u8::from(verdict.problem.is_some()))
             })
         } else if matches.get_flag("chop") {
-            let zxid = zxid(text(matches, "zxid").expect("required by --chop"))?;
+            let zxid = zxid("zxid", text(matches, "zxid").expect("required by --chop"))?;
             txnlog::chop(path, zxid, &mut out, &mut io::stderr())
                 .map(|done| if done { 0 } else { oxkeeper_datadir::EXIT_INVALID_INVOCATION })
         } else if matches.get_flag("recover") {
@@ -219,10 +218,11 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
     let local = Local::new();
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
     let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
-        (Some(text), _) => restore::Point::Zxid(zxid(text)?),
-        (_, Some(text)) => restore::Point::Time(parse_time_ms(text, &local).ok_or_else(|| {
-            Failure::usage(format!("{text} is no time: give it as 2026-11-23T03:45:32Z"))
-        })?),
+        (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
+        (_, Some(text)) => restore::Point::Time(
+            when::time_ms(text, &local, when::now_ms())
+                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
+        ),
         _ => restore::Point::End,
     };
     let mut restored = restore::build(&from, point, matches.get_flag("ignore-digests"), &local)?;

@@ -1,6 +1,6 @@
 //! The arguments and help texts of the subcommands, a function for each.
 
-use crate::security;
+use crate::{security, when};
 use clap::{Arg, ArgAction, Command, value_parser};
 use std::path::PathBuf;
 
@@ -22,6 +22,11 @@ fn path_option(name: &'static str, value: &'static str, help: &'static str) -> A
         .value_hint(clap::ValueHint::AnyPath)
 }
 
+/// An option that takes a time, which may be written as `-2h`.
+fn moment(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    option(name, value, help).allow_hyphen_values(true)
+}
+
 fn files(help: &'static str) -> Arg {
     Arg::new("file")
         .value_name("FILE")
@@ -32,8 +37,8 @@ fn files(help: &'static str) -> Arg {
 }
 
 fn timeout() -> Arg {
-    option("timeout", "MS", "How long to wait for an answer")
-        .value_parser(value_parser!(u64).range(1..))
+    option("timeout", "MS", "How long to wait for an answer; also with a unit, as in 5s")
+        .value_parser(when::duration_ms)
         .default_value("5000")
 }
 
@@ -96,6 +101,7 @@ pub(super) fn status(command: Command) -> Command {
                 .default_value("localhost:2181")
                 .help("Servers to ask, or a connection string"),
         )
+        .arg(switch("cluster", "Also ask all members that these servers list"))
         .arg(timeout())
         .after_help(format!(
             "Below them stands what is wrong, since when, and what to do, as far as Oxkeeper \
@@ -129,8 +135,7 @@ pub(super) fn word(command: Command) -> Command {
 }
 
 pub(super) fn history(command: Command) -> Command {
-    const OF_LISTS: [&str; 7] =
-        ["session", "since", "until", "only", "data", "diff", "clients-from"];
+    const OF_LISTS: [&str; 6] = ["session", "since", "until", "data", "diff", "clients-from"];
     command
         .arg(
             Arg::new("path")
@@ -158,8 +163,8 @@ pub(super) fn history(command: Command) -> Command {
             option("session", "ID", "What this session did, and why it ended; 0x... or decimal")
                 .allow_negative_numbers(true),
         )
-        .arg(option("since", "WHEN", "Nothing before this zxid or time"))
-        .arg(option("until", "WHEN", "Nothing after this zxid or time"))
+        .arg(moment("since", "WHEN", "Nothing before this zxid or time"))
+        .arg(moment("until", "WHEN", "Nothing after this zxid or time"))
         .arg(switch("only", "This znode only, nothing below it").requires("path"))
         .arg(switch("data", "Print the data that each change has set"))
         .arg(switch("diff", "Print the difference to the value before"))
@@ -169,12 +174,12 @@ pub(super) fn history(command: Command) -> Command {
                 .conflicts_with_all(OF_LISTS),
         )
         .arg(
-            option("at", "WHEN", "With --export: after this zxid or at this time; else the newest")
+            moment("at", "WHEN", "With --export: after this zxid or at this time; else the newest")
                 .requires("export")
                 .conflicts_with_all(OF_LISTS),
         )
         .arg(
-            option("before", "WHEN", "With --export: just before this zxid or time")
+            moment("before", "WHEN", "With --export: just before this zxid or time")
                 .requires("export")
                 .conflicts_with("at")
                 .conflicts_with_all(OF_LISTS),
@@ -194,12 +199,14 @@ pub(super) fn history(command: Command) -> Command {
         )
         .arg(switch("json", "Print a line of JSON for each finding"))
         .after_help(
-            "WHEN is a zxid (0x100000005), a time (2026-11-23T03:45:32Z, or with +01:00; without, \
-             local time), `10m ago` (s, m, h, d) or `now`. Nothing is changed, the server may be \
-             running, and the files may be ZooKeeper's. The exit code is 1 if the files do not \
-             have the answer or a log is damaged.\n\nTo undo a deleteall:\n  oxkeeper history \
-             --config zoo.cfg --export --before 0x2a /app >app.json\n  oxkeeper cli import \
-             app.json /app",
+            "WHEN is a zxid (0x100000005), a time as any command prints it or as in \
+             2026-11-23T03:45:32Z (without a zone, local time), `yesterday 14:30`, `2h` or `10m \
+             ago`. Nothing is changed, the server may be running, and the files may be \
+             ZooKeeper's. The exit code is 1 if the files do not have the answer or a log is \
+             damaged.\n\nTo undo a deleteall:\n  oxkeeper history --config zoo.cfg --export \
+             --before 0x2a /app >app.json\n  oxkeeper cli import --skip-existing app.json \
+             /app\n\nTo put back one value:\n  oxkeeper history --config zoo.cfg --export --only \
+             --before 0x2a /app >one.json\n  oxkeeper cli import -f one.json /app",
         )
 }
 
@@ -288,8 +295,8 @@ pub(super) fn backup(command: Command) -> Command {
         .arg(path_option("to", "DIR", "Where the backup is, or is to be").required(true))
         .arg(switch("once", "Ship what is there, and end"))
         .arg(
-            option("interval", "MS", "How often to look for more")
-                .value_parser(value_parser!(u64).range(1..))
+            option("interval", "MS", "How often to look for more; also with a unit, as in 5s")
+                .value_parser(when::duration_ms)
                 .default_value("1000"),
         )
         .arg(
@@ -338,10 +345,11 @@ pub(super) fn restore(command: Command) -> Command {
             )
             .conflicts_with("to-time"),
         )
-        .arg(option(
+        .arg(moment(
             "to-time",
             "TIME",
-            "The state at 2026-11-23T03:45:32Z (or +01:00; without, local time), or ms since 1970",
+            "The state at 2026-11-23T03:45:32Z (without a zone, local time), `2h ago`, or ms since \
+             1970",
         ))
         .arg(switch(
             "member",

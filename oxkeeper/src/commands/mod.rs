@@ -198,13 +198,46 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
     }
 }
 
-/// Returns the subcommand that a first argument probably stands for, if it is neither a subcommand
-/// nor a file.
-pub fn meant(arguments: &[String]) -> Option<&'static str> {
-    let first = arguments.first().filter(|first| {
-        first.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(first).exists()
-    })?;
-    table::nearest_of(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name))
+/// Returns the arguments that were probably meant, if the first one is neither a subcommand nor a
+/// file: a similar subcommand, or `cli` before a command of the client.
+pub fn meant(arguments: &[String]) -> Option<String> {
+    let is_word =
+        |word: &&String| word.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(word).exists();
+    let is_of_client = |word: &String| {
+        oxkeeper_cli::manual::commands().iter().any(|command| command.name == *word)
+    };
+    let with_cli = || {
+        let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
+        format!("cli {}", words.join(" "))
+    };
+    // `-server` is also a flag of the JVM, which has no value.
+    if let [flag, servers, rest @ ..] = arguments
+        && matches!(flag.as_str(), "-server" | "--server")
+        && !servers.starts_with('-')
+        && rest.first().filter(is_word).is_some_and(is_of_client)
+    {
+        return Some(with_cli());
+    }
+    let first = arguments.first().filter(is_word)?;
+    let nearest = table::nearest_of(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name));
+    let has_path = arguments.iter().any(|word| word.starts_with('/'));
+    match nearest {
+        _ if first == "version" => Some("--version".to_owned()),
+        _ if first != "help" && is_of_client(first) && (has_path || nearest.is_none()) => {
+            Some(with_cli())
+        }
+        nearest => nearest.map(str::to_owned),
+    }
+}
+
+/// Quotes an argument for a shell, if it needs that.
+fn quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.,:=".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", oxkeeper_cli::harmless(word).replace('\'', r"'\''"))
+    }
 }
 
 fn command_of(subcommand: &Subcommand) -> Command {
@@ -256,6 +289,23 @@ mod tests {
     #[test]
     fn the_table_is_consistent() {
         program().debug_assert();
+    }
+
+    #[test]
+    fn a_command_of_the_client_is_pointed_to_cli() {
+        for (line, expected) in [
+            ("get /x", Some("cli get /x")),
+            ("stat /x", Some("cli stat /x")),
+            ("whoami", Some("cli whoami")),
+            ("set /x it's", Some(r"cli set /x 'it'\''s'")),
+            ("-server zk1:2181 ls /", Some("cli -server zk1:2181 ls /")),
+            ("statsu", Some("status")),
+            ("-server zoo.cfg", None),
+            ("2181 /data", None),
+        ] {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(meant(&words).as_deref(), expected, "{line}");
+        }
     }
 
     #[test]

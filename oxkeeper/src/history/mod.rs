@@ -4,12 +4,12 @@
 mod json;
 mod place;
 mod text;
-mod when;
 
 use crate::calendar::Local;
-use crate::output;
+use crate::{output, when};
 use clap::ArgMatches;
 use oxkeeper_cli::export;
+use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
@@ -20,7 +20,6 @@ use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
 use place::Place;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Prints a list of findings. Everything that clients have chosen is escaped, also in a pipe, which
 /// usually ends on a terminal.
@@ -49,10 +48,17 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
         Failure::usage(format!("{} is no path of a znode: {error}", text::one_line(path)))
     })?;
     let place = Place::find(matches)?;
-    let history = History::open(&place.source, Budget::UNLIMITED).map_err(|e| place.failure(&e))?;
+    let progress = &Progress::bytes("Searching");
+    let proceed = || {
+        // The budget is asked after each MiB.
+        progress.add(1 << 20);
+        true
+    };
+    let budget = Budget { proceed: &proceed, ..Budget::UNLIMITED };
+    let history = History::open(&place.source, budget).map_err(|e| place.failure(&e))?;
     place.check_label(&history)?;
     let first = history.beginning().map_err(|error| place.failure(&error))?;
-    let question = Question { matches, path, place, history, first, local: Local::new() };
+    let question = Question { matches, path, place, history, first, local: Local::new(), progress };
     if matches.get_flag("export") { question.export() } else { question.list() }
 }
 
@@ -60,18 +66,23 @@ struct Question<'a> {
     matches: &'a ArgMatches,
     path: &'a str,
     place: Place,
-    history: History<'static>,
+    history: History<'a>,
     first: Option<Moment>,
     local: Local,
+    progress: &'a Progress,
 }
 
 impl Question<'_> {
     fn when(&self, option: &str) -> Result<Option<Bound>, Failure> {
         let Some(given) = self.matches.get_one::<String>(option) else { return Ok(None) };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        when::parse(given, &self.local, now.as_millis() as i64, self.history.newest_name())
-            .map(Some)
-            .map_err(|reason| Failure::usage(format!("--{option} {given}: {reason}")))
+        // An unreadable log is reported by the search itself.
+        let zxids = || {
+            let last = self.history.last_zxid().unwrap_or(self.history.newest_name());
+            self.first.map_or(last, |first| first.zxid)..=last
+        };
+        when::bound(given, &self.local, when::now_ms(), zxids).map(Some).map_err(|reason| {
+            Failure::usage(format!("--{option} {}: {reason}", text::one_line(given)))
+        })
     }
 
     /// Adds to a cause what the files have, and where else to look.
@@ -109,7 +120,7 @@ impl Question<'_> {
         let query = self.query()?;
         self.place.check_logs()?;
         let (data, diff) = (self.matches.get_flag("data"), self.matches.get_flag("diff"));
-        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+        let mut out = BufWriter::with_capacity(64 << 10, self.progress.stdout());
         let done = if self.matches.get_flag("json") {
             self.print(&query, &mut json::Lines { out: &mut out, local: &self.local, diff })
         } else {
@@ -137,6 +148,14 @@ impl Question<'_> {
         let searched = searched.map_err(|error| self.failure(&error.to_string()))?;
         if !searched.has_range && query.until.is_some_and(|until| self.is_before_logs(until)) {
             return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
+        }
+        // A caller that polls asks for the zxid after the last one.
+        if let (Some(Bound::Zxid(wanted)), Some(last), None) = (query.since, searched.last, &damage)
+            && query.until.is_none()
+            && wanted.0 - 1 > last.zxid.0
+        {
+            let error = Error::NoSuchZxid { wanted, below: last.zxid, above: None };
+            return Err(self.failure(&format!("--since: {error}")));
         }
         let mut remarks = Vec::new();
         if let Some(session) = query.session.filter(|_| !searched.has_session) {
@@ -202,10 +221,14 @@ impl Question<'_> {
             }
             error => self.failure(&error.to_string()),
         })?;
+        self.progress.finish();
+        let is_only = self.matches.get_flag("only");
+        // The whole subtree is read even for one znode, whose counter depends on its children.
+        let nodes = past.nodes.iter().filter(|(path, _)| !is_only || *path == root);
         let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
         writeln!(out, "{}", export::header(root))?;
         let (mut count, mut left_out) = (0, 0);
-        for (path, node) in past.nodes.iter().filter(|(path, _)| !export::is_left_out(root, path)) {
+        for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {
             let kind = match node.kind {
                 Kind::Persistent => export::Kind::Persistent,
                 Kind::Container => export::Kind::Container,

@@ -5,6 +5,7 @@
 //! but lists its members neither there nor in a znode.
 
 use crate::words;
+use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::ZooKeeper;
 use oxkeeper_zab::{Config, Member, MemberAddress};
 use std::collections::BTreeMap;
@@ -51,7 +52,7 @@ pub fn ask(member: &Member, client_port: Option<u16>) -> Result<Seen, Silence> {
     let port = client_port.ok_or_else(|| silence(own, "its client port is not known"))?;
     let srvr = words::ask(host, port, "srvr", TIMEOUT)
         .map_err(|failure| silence(own, &failure.message))?;
-    let field = |name: &str| words::value(&srvr, name).unwrap_or_default().to_owned();
+    let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
     let mut seen = Seen {
         address: words::joined(host, port),
         version: version(&srvr).to_owned(),
@@ -88,9 +89,8 @@ fn silence(member: &MemberAddress, failure: &str) -> Silence {
 
 /// Returns the version in the answer to `srvr`: Oxkeeper's in full, ZooKeeper's without the build.
 pub fn version(srvr: &str) -> &str {
-    let line = words::value(srvr, "Zookeeper version").unwrap_or_default();
-    let ends: &[char] = if line.contains("-oxkeeper") { &[','] } else { &[',', '-'] };
-    line.split(ends).next().unwrap_or_default()
+    let srvr = Srvr(srvr);
+    if srvr.is_oxkeeper() { srvr.version() } else { srvr.release() }.unwrap_or_default()
 }
 
 /// Returns the lines of a server's `conf`, and its members or why they are not known.

@@ -3,6 +3,7 @@
 
 use crate::members::survey;
 use crate::words;
+use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::Kind;
 use oxkeeper_zab::Member;
@@ -51,10 +52,10 @@ impl View {
     /// acknowledges no write.
     pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
         let health: Value = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
-        let listed = || health["members"].as_array().into_iter().flatten();
+        let (id, members) = members_in_health(&health);
         let mut findings = health["findings"].as_array().into_iter().flatten();
         let leader = health["leader"].as_i64();
-        let role = match words::value(srvr, "Mode")? {
+        let role = match Srvr(srvr).mode()? {
             "standalone" => Role::Standalone,
             "leader" => Role::Leader,
             "follower" => Role::Learner(leader),
@@ -62,16 +63,14 @@ impl View {
             "observer" => Role::Learner(None),
             _ => return None,
         };
-        let zxid = words::value(srvr, "Zxid").and_then(|zxid| zxid.strip_prefix("0x"));
-        let zxid = zxid.and_then(|digits| u64::from_str_radix(digits, 16).ok());
         Some(Self {
             host: host.to_owned(),
             port,
             role,
-            was_member: zxid.is_some_and(|zxid| zxid >> 32 > 0)
+            was_member: Srvr(srvr).zxid().is_some_and(|zxid| zxid.epoch() > 0)
                 || findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
-            id: listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64()),
-            members: listed().filter_map(listed_in_health).collect(),
+            id,
+            members,
         })
     }
 
@@ -80,17 +79,33 @@ impl View {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
-        let (conf, config) = survey::configuration(&self.host, self.port, timeout);
-        self.id = conf.get("serverId").and_then(|id| id.parse().ok());
-        let members = config.iter().flat_map(|config| &config.members);
-        self.members =
-            members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect();
+        (self.id, self.members) = ask_for_members(&self.host, self.port, timeout);
     }
 
     /// Returns the address for messages.
     pub fn name(&self) -> String {
         words::joined(&self.host, self.port)
     }
+}
+
+/// The id of a server and its members, as far as it tells them.
+pub type Membership = (Option<i64>, BTreeMap<i64, Listed>);
+
+/// Reads the answer to `hlth`, which has the members even without a leader.
+pub fn members_in_health(health: &Value) -> Membership {
+    let listed = || health["members"].as_array().into_iter().flatten();
+    let id = listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64());
+    (id, listed().filter_map(listed_in_health).collect())
+}
+
+/// Asks a server that does not answer `hlth`.
+pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
+    let (conf, config) = survey::configuration(host, port, timeout);
+    let members = config.iter().flat_map(|config| &config.members);
+    (
+        conf.get("serverId").and_then(|id| id.parse().ok()),
+        members.filter_map(|(sid, it)| Some((sid.0, listed_in_config(it)?))).collect(),
+    )
 }
 
 fn listed_in_health(member: &Value) -> Option<(i64, Listed)> {

@@ -1,0 +1,313 @@
+//! Parses the zxids, times and durations that users give to any command. Input that could mean two
+//! moments is rejected with the reason. [`date`] reads dates and times of day.
+
+mod date;
+
+use crate::calendar::Local;
+use jiff::{Span, SpanRelativeTo};
+use oxkeeper_datadir::txnlog::decode_long;
+use oxkeeper_history::Bound;
+use oxkeeper_proto::Zxid;
+use std::ops::RangeInclusive;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Why a text names no single moment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("this is no zxid: give it as 0x100000005 or in decimal")]
+    Zxid,
+    #[error("this is no time: give it as 2026-11-23T03:45:32Z, `2026-11-23 04:45` or `2h ago`")]
+    Time,
+    #[error("this is no duration: give it in milliseconds, or as 5s or 2m")]
+    Duration,
+    #[error("there is no such date or time of day")]
+    OutOfRange,
+    #[error("that date is on another day of the week")]
+    Weekday,
+    #[error("ambiguous: it has no date. Give it as `2026-11-23 14:30` or `today 14:30`")]
+    NoDate,
+    #[error("ambiguous: it has no year of four digits. Give the date as 2026-11-23")]
+    NoYear,
+    #[error(
+        "ambiguous: countries differ in the order of day and month. Give the date as 2026-11-23"
+    )]
+    DayOrMonth,
+    #[error("ambiguous: the clocks were set back then. Give it as {0} or {1}")]
+    Repeated(String, String),
+    #[error(
+        "there was no such time: the clocks were set forward. Give it with its offset, as in \
+         2026-11-23T03:45:32+01:00"
+    )]
+    Skipped,
+    #[error(
+        "{0} is not the time zone of this machine then, and is unknown or ambiguous. Give the \
+         offset, as in 2026-11-23T03:45:32+01:00"
+    )]
+    Zone(String),
+    #[error(
+        "ambiguous: seconds since 1970, or a date and an hour? Give it as @{0} or with hyphens"
+    )]
+    SecondsOrDate(String),
+    #[error("ambiguous: the time {0}, or the zxid {1}? Give one of these")]
+    TimeOrZxid(String, Zxid),
+    #[error(
+        "this is no time, and as a decimal number it is the zxid {0}, while the history has zxids \
+         {1} to {2}. A hexadecimal zxid needs 0x"
+    )]
+    NotInHistory(Zxid, Zxid, Zxid),
+}
+
+/// Returns the present time in milliseconds since 1970.
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
+/// Parses the value of an option that takes only a zxid, in all forms of Java's `Long.decode`.
+pub fn zxid(given: &str) -> Result<Zxid, Error> {
+    decode_long(given.trim()).filter(|zxid| *zxid >= 0).map(Zxid).ok_or(Error::Zxid)
+}
+
+/// Parses the value of an option that takes only a time, and returns milliseconds since 1970.
+pub fn time_ms(given: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
+    // Browsers and Java print U+2212 in offsets.
+    let text = given.trim().to_ascii_lowercase().replace('\u{2212}', "-");
+    if text == "now" {
+        return Ok(now_ms);
+    }
+    if let Some(seconds) = text.strip_prefix('@') {
+        return seconds.parse::<u32>().map(|s| i64::from(s) * 1000).map_err(|_| Error::Time);
+    }
+    if is_number(&text) {
+        return time_of_number(&text, local, now_ms).unwrap_or(Err(Error::Time));
+    }
+    let span = text.strip_suffix("ago").or_else(|| text.strip_prefix('-')).unwrap_or(&text);
+    match span_ms(span) {
+        Some(span_ms) => Ok(now_ms - span_ms),
+        None => date::parse(&text, local, now_ms),
+    }
+}
+
+/// Parses the value of an option that takes a zxid or a time. A decimal number may be either, so
+/// `history` is asked for its first and last zxid.
+pub fn bound(
+    given: &str,
+    local: &Local,
+    now_ms: i64,
+    history: impl FnOnce() -> RangeInclusive<Zxid>,
+) -> Result<Bound, Error> {
+    let text = given.trim();
+    if text.starts_with("0x") || text.starts_with("0X") {
+        return zxid(text).map(Bound::Zxid);
+    }
+    if !is_number(text) {
+        return time_ms(text, local, now_ms).map(Bound::Time);
+    }
+    let zxid = Zxid(text.parse().map_err(|_| Error::Zxid)?);
+    let (first, last) = history().into_inner();
+    // A caller that polls asks for the zxid after the last one. An ensemble has no epoch 0: a long
+    // number there is a time, or a hexadecimal zxid without its prefix.
+    let may_be_zxid = zxid.0 <= last.0.saturating_add(1)
+        && (zxid.epoch() > 0 || first.epoch() == 0 || text.len() < 8);
+    let time = time_of_number(text, local, now_ms).filter(|time| match text.len() {
+        11 | 12 | 14.. => time.is_err() || date::is_compact(text),
+        _ => true,
+    });
+    match (time, may_be_zxid) {
+        (Some(time_ms), true) => Err(Error::TimeOrZxid(local.iso(time_ms?), zxid)),
+        (Some(time_ms), false) => time_ms.map(Bound::Time),
+        (None, true) => Ok(Bound::Zxid(zxid)),
+        (None, false) => Err(Error::NotInHistory(zxid, first, last)),
+    }
+}
+
+/// Parses a positive duration with units, or a number of milliseconds.
+pub fn duration_ms(given: &str) -> Result<u64, Error> {
+    let ms = given.parse().ok().or_else(|| span_ms(given).map(i64::unsigned_abs));
+    ms.filter(|ms| *ms > 0).ok_or(Error::Duration)
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Reads digits as a compact date, or as seconds or milliseconds since 1970. Returns `None` if they
+/// are too few for any of these.
+fn time_of_number(digits: &str, local: &Local, now_ms: i64) -> Option<Result<i64, Error>> {
+    let number: i64 = digits.parse().ok()?;
+    match (digits.len(), date::is_compact(digits)) {
+        (10, true) => Some(Err(Error::SecondsOrDate(digits.to_owned()))),
+        (_, true) => {
+            Some(date::parse(&format!("{} {}", &digits[..8], &digits[8..]), local, now_ms))
+        }
+        (10, false) if number <= u32::MAX.into() => Some(Ok(number * 1000)),
+        (11.., false) => Some(Ok(number)),
+        _ => None,
+    }
+}
+
+/// Parses `2h`, `10 mins` or `1d04h`. A day has 24 hours; months and years have no fixed length.
+fn span_ms(text: &str) -> Option<i64> {
+    let text = text.trim();
+    // jiff would take a time of day for a duration.
+    let is_span = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains(':');
+    let span: Span = text.parse().ok().filter(|_| is_span)?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    i64::try_from(duration.as_millis()).ok().filter(|ms| *ms >= 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_datadir::Calendar as _;
+    use oxkeeper_java_text::Zone;
+
+    /// Monday, 2026-11-23T03:45:32Z.
+    const NOW_MS: i64 = 1_795_405_532_000;
+    const SINCE_MIDNIGHT_MS: i64 = (4 * 3600 + 45 * 60 + 32) * 1000;
+
+    fn berlin() -> Local {
+        Local::of(Zone::named("CET-1CEST,M3.5.0,M10.5.0/3").expect("rules of POSIX"))
+    }
+
+    fn read(text: &str, first: Zxid, last: Zxid) -> Result<Bound, Error> {
+        bound(text, &berlin(), NOW_MS, || first..=last)
+    }
+
+    fn in_ensemble(text: &str) -> Result<Bound, Error> {
+        read(text, Zxid::new(1, 1), Zxid::new(3, 9))
+    }
+
+    #[test]
+    fn all_commands_read_times_as_users_and_tools_write_them() {
+        let same = [
+            "now",
+            "1795405532000",
+            "1795405532",
+            "@1795405532",
+            "20261123044532",
+            "20261123T034532Z",
+            "2026-11-23T03:45:32Z",
+            "2026-11-23t03:45:32z",
+            "2026-11-22T22:15:32-0530",
+            "2026-11-23T05:45:32+02",
+            " 2026-11-23  04:45:32\r\n",
+            "2026-11-23 4:45:32 CET",
+            "2026-11-23 5:45:32 EET",
+            "2026-11-22 22:45:32 GMT\u{2212}5",
+            "2026-11-23 9:15:32 GMT+5:30",
+            "2026-11-23 03:45:32 UTC",
+            "2026-11-23 05:45:32 +0200 EET",
+            "2026/11/23 04:45:32",
+            "23.11.2026 04:45:32",
+            "11/23/2026 4:45:32am",
+            "23-Nov-2026 04:45:32",
+            "November 23rd, 2026 at 4:45:32\u{202f}AM",
+            "Sun Nov 22 10:45:32 PM EST 2026",
+            "Mon, 23 Nov 2026 03:45:32 GMT",
+            "today 4:45:32",
+        ];
+        let earlier = [
+            ("2026-11-23 04:45:31,750", 250),
+            ("2026-11-23T03:45:31.5Z", 500),
+            ("202611230445", 32_000),
+            ("2026-11-23T04", (45 * 60 + 32) * 1000),
+            ("2026-11-23", SINCE_MIDNIGHT_MS),
+            ("20261123", SINCE_MIDNIGHT_MS),
+            ("2026-11-23 12:00 AM", SINCE_MIDNIGHT_MS),
+            ("Yesterday", SINCE_MIDNIGHT_MS + 86_400_000),
+            ("10m ago", 600_000),
+            ("10 mins ago", 600_000),
+            ("2h", 7_200_000),
+            ("-2h", 7_200_000),
+            ("1h30m", 5_400_000),
+            ("1d04h", 100_800_000),
+            ("2 Weeks ago", 14 * 86_400_000),
+        ];
+        for (text, earlier_ms) in same.map(|text| (text, 0)).into_iter().chain(earlier) {
+            assert_eq!(time_ms(text, &berlin(), NOW_MS), Ok(NOW_MS - earlier_ms), "{text}");
+            assert_eq!(in_ensemble(text), Ok(Bound::Time(NOW_MS - earlier_ms)), "{text}");
+        }
+        assert_eq!(in_ensemble("2026-10-25 02:30 CEST"), in_ensemble("2026-10-25T00:30Z"));
+    }
+
+    #[test]
+    fn whatever_is_printed_is_read_again() {
+        for rule in ["UTC0", "CET-1CEST,M3.5.0,M10.5.0/3", "CST6CDT", "<-03>3", "<+0545>-5:45"] {
+            let local = Local::of(Zone::named(rule).expect("rules of POSIX"));
+            for at_ms in (0..400).map(|day| NOW_MS - day * 83_221_000) {
+                for text in [local.iso(at_ms), local.date(at_ms), local.short_date_long_time(at_ms)]
+                {
+                    assert_eq!(time_ms(&text, &local, NOW_MS), Ok(at_ms), "{text}");
+                }
+                let without_zone = time_ms(&local.medium(at_ms), &local, NOW_MS);
+                assert!(
+                    without_zone == Ok(at_ms) || matches!(without_zone, Err(Error::Repeated(..)))
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn what_may_mean_two_moments_is_rejected() {
+        for (text, cause) in [
+            ("01/02/2026", "order of day and month"),
+            ("1.2.26 14:30", "order of day and month"),
+            ("23.11.26", "no year"),
+            ("Nov 23 04:45", "no year"),
+            ("14:30", "it has no date"),
+            ("14:30:00", "it has no date"),
+            ("2026112304", "seconds since 1970, or a date"),
+            ("2026-10-25 02:30", "02:30:00.000+02:00 or 2026-10-25T02:30:00.000+01:00"),
+            ("2026-03-29 02:30", "set forward"),
+            ("Mon Nov 23 03:45:32 CST 2026", "CST is not the time zone"),
+            ("Tue Nov 23 03:45:32 UTC 2026", "another day of the week"),
+            ("2026-02-30", "no such date"),
+            ("2026-11-23T25:00", "no such date"),
+            ("2026-11-23 13:00 PM", "no such date"),
+            ("2026-11-23 2026-11-24", "no time"),
+            ("2026-11-23T03:45:32[Europe/Berlin]", "no time"),
+            ("2026-11-23 -05:00", "no time"),
+            ("1 month ago", "no time"),
+            ("+2h", "no time"),
+            ("soon", "no time"),
+            ("2026-11-23 4:45ü", "no time"),
+            ("", "no time"),
+            ("-1", "no time"),
+            ("99999999999999999d ago", "no time"),
+        ] {
+            let error = in_ensemble(text).expect_err(text);
+            assert!(error.to_string().contains(cause), "{text}: {error}");
+            assert_eq!(time_ms(text, &berlin(), NOW_MS), Err(error));
+        }
+    }
+
+    #[test]
+    fn a_number_is_a_zxid_only_if_the_history_may_have_it() {
+        for (text, zxid) in
+            [("0x2a", 42), (" 0X2A ", 42), ("42", 42), ("4294967301", (1 << 32) + 5)]
+        {
+            assert_eq!(in_ensemble(text), Ok(Bound::Zxid(Zxid(zxid))), "{text}");
+        }
+        assert_eq!(read("10", Zxid(1), Zxid(9)), Ok(Bound::Zxid(Zxid(10))));
+        assert_eq!(read("20261123", Zxid(1), Zxid(9)), in_ensemble("2026-11-23"));
+        for (text, first, last, cause) in [
+            ("2026", Zxid(1), Zxid(9), "the history has zxids 0x1 to 0x9"),
+            ("20261332", Zxid(1), Zxid(9), "the history has zxids"),
+            ("100000005", Zxid::new(1, 1), Zxid::new(1, 9), "needs 0x"),
+            ("20261123", Zxid(1), Zxid(30_000_000), "00:00:00.000+01:00, or the zxid 0x135"),
+            ("1795405532000", Zxid(1), Zxid::new(500, 1), "or the zxid"),
+            ("0x-1", Zxid(1), Zxid(9), "no zxid"),
+        ] {
+            let error = read(text, first, last).expect_err(text).to_string();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn typed_options_keep_their_numbers() {
+        assert_eq!(["20261123", "#2a", "052"].map(zxid), [20_261_123, 42, 42].map(|n| Ok(Zxid(n))));
+        assert_eq!(time_ms("99999999999", &berlin(), NOW_MS), Ok(99_999_999_999));
+        assert_eq!(["1500", "1.5s", "2m"].map(duration_ms), [1500, 1500, 120_000].map(Ok));
+        assert!(["0", "0s", "-1", "2s ago", "x"].iter().all(|text| duration_ms(text).is_err()));
+    }
+}
