@@ -177,7 +177,7 @@ pub const LONGEST_SMALL_FILE_BYTES: u64 = 16 << 20;
 const DATA_STEP_BYTES: u64 = 1 << 20;
 
 /// Returns whether an error means that the disk or a quota is full.
-pub(crate) fn is_no_space(error: &io::Error) -> bool {
+pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 

@@ -5,11 +5,14 @@
 //! [`Store::finish_repair`] surround the snapshot that replaces lost files.
 
 mod copy_back;
+mod foreign;
 mod inventory;
 mod repair;
 mod verify;
 
+pub(crate) use copy_back::KeptFile;
 pub(crate) use inventory::{Inventory, KnownLog};
+pub use repair::Gap;
 pub use verify::{verify, verify_unopened};
 
 use crate::names;

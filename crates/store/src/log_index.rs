@@ -5,7 +5,7 @@
 //! The logs themselves are noted, too: one that somebody removes between two others would leave a
 //! hole that no zxid shows.
 
-use crate::integrity::KnownLog;
+use crate::integrity::{KeptFile, KnownLog};
 use crate::recovery::needed_from;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;
@@ -36,6 +36,8 @@ struct Notes {
     logs: VecDeque<KnownLog>,
     /// The log that is being created.
     announced: Option<Zxid>,
+    /// See [`LogIndex::request_record`].
+    is_record_requested: bool,
 }
 
 /// Places and logs; clones share them.
@@ -80,6 +82,20 @@ impl LogIndex {
         if let Some(known) = self.lock().logs.iter_mut().rfind(|known| known.first == log.first) {
             *known = log;
         }
+    }
+
+    /// Takes the descriptor from which a log could be copied back.
+    pub(crate) fn take_kept(&self, first: Zxid) -> Option<KeptFile> {
+        self.lock().logs.iter_mut().rfind(|log| log.first == first)?.kept.take()
+    }
+
+    /// Asks the writer to put the log that it syncs next into `oxkeeper.logdir`.
+    pub(crate) fn request_record(&self) {
+        self.lock().is_record_requested = true;
+    }
+
+    pub(crate) fn take_record_request(&self) -> bool {
+        std::mem::take(&mut self.lock().is_record_requested)
     }
 
     /// Closes the logs that a snapshot covers, so that a purge frees their space.

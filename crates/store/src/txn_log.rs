@@ -466,6 +466,8 @@ impl TxnLog {
         let Some(current) = &mut self.current else {
             return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
+        current.is_to_be_recorded |=
+            self.log_directory.is_some() && self.index.take_record_request();
         // A file that the record names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {

@@ -5,6 +5,7 @@ mod common;
 use common::{options, payload, write_snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::integrity::{verify, verify_unopened};
+use oxkeeper_store::log_directory::LogDirectory;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
@@ -18,6 +19,8 @@ const SNAPSHOT: &str = "snapshot.2";
 /// Ends an epoch, so that no zxid shows its absence.
 const CLOSED: &str = "log.3";
 const OPEN: &str = "log.100000001";
+/// Stands for the directory that appears when a volume is unmounted.
+const MOUNT_POINT: &str = "mount point";
 const LAST: Zxid = Zxid(0x1_0000_0002);
 
 struct Running {
@@ -38,6 +41,7 @@ fn open(top: &TempDir) -> Store {
 impl Running {
     fn start() -> Self {
         let top = tempfile::tempdir().unwrap();
+        fs::create_dir(top.path().join(MOUNT_POINT)).unwrap();
         let mut store = open(&top);
         store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
         write_snapshot(&mut store, Zxid(0), Compression::None, 200).unwrap();
@@ -95,7 +99,7 @@ fn each_damage_is_found_and_repaired() {
         ("removed", |path| fs::remove_file(path).unwrap(), true),
         ("emptied", |path| fs::write(path, "").unwrap(), true),
         ("without directory", |path| fs::remove_dir_all(path.parent().unwrap()).unwrap(), true),
-        ("without its last record", |path| overwrite(path, 111, &[0; 200]), true),
+        ("without its end", |path| overwrite(path, 150, &[0; 200]), true),
         ("one wrong byte", |path| overwrite(path, 180, &[0xee]), false),
     ];
     for (how, change, is_obvious) in changes {
@@ -173,7 +177,8 @@ fn nothing_is_repaired_beside_foreign_files_or_in_another_place() {
     assert!(created().is_none() || obstacle().contains("snapshot.0"));
 
     let log = directories(&server.top).log;
-    fs::rename(&log, log.with_file_name("volume")).and_then(|()| fs::create_dir(&log)).unwrap();
+    fs::rename(&log, log.with_file_name("volume")).unwrap();
+    fs::rename(log.with_file_name(MOUNT_POINT), &log).unwrap();
     assert!(obstacle().contains("unmounted"));
     assert_eq!(fs::read_dir(log).unwrap().count(), 0);
 }
@@ -228,4 +233,91 @@ fn a_replaced_lock_file_is_locked_again() {
     replace_by_copy(&lock);
     server.store().reclaim_directories().unwrap();
     assert!(RealDisk::shared().lock(&lock).unwrap().is_none());
+}
+
+#[test]
+fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
+    let mut server = Running::start();
+    let backup = fs::read(server.path(OPEN)).unwrap();
+    server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+    server.log.sync().unwrap();
+    fs::write(server.path(OPEN), backup).unwrap();
+    let obstacle = server.store().reclaim_directories().unwrap_err().to_string();
+    assert!(obstacle.contains("did not write") && obstacle.contains(OPEN), "{obstacle}");
+
+    // A member goes on with its record, unless that was removed for the restore.
+    assert!(!server.store().is_displaced());
+    fs::remove_file(server.path("oxkeeper.epochs")).unwrap();
+    assert!(server.store().is_displaced());
+}
+
+#[test]
+fn an_old_log_that_is_put_back_blocks_no_repair() {
+    let mut server = Running::start();
+    let (path, archived) = (server.path(OPEN), fs::read(server.path(OPEN)).unwrap());
+    fs::remove_file(&path).unwrap();
+    server.repair();
+    fs::write(&path, archived).unwrap();
+    // File times are coarse.
+    let now = std::time::SystemTime::now();
+    while path.metadata().unwrap().created().is_ok_and(|created| created <= now) {
+        replace_by_copy(&path);
+    }
+    server.store().reclaim_directories().unwrap();
+}
+
+#[test]
+fn a_complete_copy_of_the_open_log_blocks_no_repair() {
+    let mut server = Running::start();
+    let (path, now) = (server.path(OPEN), std::time::SystemTime::now());
+    replace_by_copy(&path);
+    while path.metadata().unwrap().created().is_ok_and(|created| created <= now) {
+        replace_by_copy(&path);
+    }
+    server.repair();
+    server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+    server.log.sync().unwrap();
+    assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+}
+
+#[test]
+fn removed_ancestors_are_created_again() {
+    let top = tempfile::tempdir().unwrap();
+    let removed = top.path().join("zookeeper");
+    let both = Directories { data: removed.join("data"), log: removed.join("log") };
+    let opened =
+        Store::open_with(&RealDisk::shared(), &both, &OpenOptions::default(), read_opaque_body);
+    let mut store = opened.unwrap().store;
+    for _ in 0..2 {
+        fs::remove_dir_all(&removed).unwrap();
+        store.reclaim_directories().unwrap();
+        assert!(both.snapshots().is_dir() && both.logs().is_dir());
+    }
+
+    // Only its birth time tells a new directory from a mount point. File times are coarse.
+    let now = std::time::SystemTime::now();
+    while let Ok(created) = removed.metadata().unwrap().created() {
+        if created > now {
+            store.reclaim_directories().unwrap();
+            return assert!(both.snapshots().is_dir() && both.logs().is_dir());
+        }
+        fs::remove_dir_all(&removed).and_then(|()| fs::create_dir(&removed)).unwrap();
+    }
+}
+
+#[test]
+fn after_a_repair_only_a_new_log_is_required_in_the_log_directory() {
+    for has_new_log in [false, true] {
+        let mut server = Running::start();
+        fs::remove_file(server.path(OPEN)).unwrap();
+        server.repair();
+        if has_new_log {
+            server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+            server.log.sync().unwrap();
+        }
+        let both = directories(&server.top);
+        fs::remove_dir_all(both.logs()).unwrap();
+        let mismatch = LogDirectory::new(&RealDisk::shared(), &both).check().unwrap();
+        assert_eq!(mismatch.is_some(), has_new_log, "{mismatch:?}");
+    }
 }

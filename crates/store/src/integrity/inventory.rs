@@ -88,12 +88,17 @@ impl KnownLog {
     }
 
     pub(super) fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
-        let file = disk.open(path, OpenMode::Read)?;
         if let Some(known) = self.identity.filter(|_| self.is_open())
             && disk.identity(path)?.inode != known.inode
         {
             return Ok(false);
         }
+        self.is_complete(disk, path)
+    }
+
+    /// Returns whether a file, which may be a copy, reaches the last synced record.
+    pub(super) fn is_complete(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
+        let file = disk.open(path, OpenMode::Read)?;
         // Padding gives an outdated copy the right length, but it has zeros here.
         let mut last_byte = [0];
         read_full(&*file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
@@ -123,22 +128,29 @@ impl Base {
     }
 }
 
-/// The identities of a `version-2` directory, its parent and its lock file.
-#[derive(Clone, Copy)]
+/// The identities of a `version-2` directory, its ancestors and its lock file.
 pub(super) struct Place {
     pub directory: Identity,
-    pub parent: Identity,
+    /// In the order of [`ancestors`].
+    pub ancestors: Vec<Option<Identity>>,
     pub lock: Option<Identity>,
+    pub noted_at: SystemTime,
 }
 
 impl Place {
     pub fn of(disk: &DiskRef, path: &Path) -> io::Result<Self> {
         Ok(Self {
             directory: disk.identity(path)?,
-            parent: disk.identity(path.parent().unwrap_or(path))?,
+            ancestors: ancestors(path).map(|ancestor| disk.identity(ancestor).ok()).collect(),
             lock: disk.identity(&path.join(names::LOCK)).ok(),
+            noted_at: SystemTime::now(),
         })
     }
+}
+
+/// Like [`Path::ancestors`], but a relative path ends with the working directory.
+pub(super) fn ancestors(path: &Path) -> impl Iterator<Item = &Path> {
+    path.ancestors().map(|it| if it.as_os_str().is_empty() { Path::new(".") } else { it })
 }
 
 /// Everything but the logs, which are in the [`LogIndex`](crate::log_index::LogIndex).

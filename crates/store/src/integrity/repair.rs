@@ -1,17 +1,17 @@
 //! The steps before and after the snapshot that replaces lost or corrupt files. None of them
-//! deletes a file.
+//! deletes data.
 
-use super::inventory::Place;
+use super::inventory::{Place, ancestors};
 use super::{Damage, Part};
 use crate::atomic_file::write_atomically;
-use crate::disk::{Entry, OpenMode};
+use crate::disk::OpenMode;
 use crate::log_directory::Logs;
 use crate::names::{self, Compression};
 use crate::snapshot::SnapshotWriter;
 use crate::store::{Store, lock};
 use oxkeeper_proto::Zxid;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The label of a log that was given up. The zxid of the snapshot that covers it follows.
 const LOST: &str = ".lost-";
@@ -19,12 +19,15 @@ const LOST: &str = ".lost-";
 /// A log that is no longer in the history. Any epoch may follow any zxid, so the remaining logs
 /// need not show that. The name of the log that was set aside does, also after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Gap {
+pub struct Gap {
+    /// The snapshot that has replaced the log.
     pub covered_by: Zxid,
+    /// The zxid in the log's name.
     pub log: Zxid,
 }
 
 impl Gap {
+    /// Parses the name of a log that a repair has set aside.
     pub fn parse(name: &str) -> Option<Self> {
         let (log, zxid) = name.strip_prefix(names::ASIDE_PREFIX)?.split_once(LOST)?;
         let covered_by = Zxid(i64::from_str_radix(zxid, 16).ok()?);
@@ -43,7 +46,7 @@ impl Store {
     /// # Errors
     /// They are on another file system now, hold somebody else's files, or cannot be written.
     pub fn reclaim_directories(&mut self) -> io::Result<()> {
-        self.inventory.places.keys().try_for_each(|path| self.ensure_directory(path))?;
+        self.ensure_directories(&self.inventory.places.keys().collect::<Vec<_>>())?;
         self.refuse_later_files()?;
         self.refuse_restored_files()?;
         for (path, place) in &mut self.inventory.places {
@@ -59,37 +62,52 @@ impl Store {
         Ok(())
     }
 
-    /// Fails unless a `version-2` directory is on its original file system. Creates a removed one.
-    fn ensure_directory(&self, path: &Path) -> io::Result<()> {
-        let (known, parent) = (self.inventory.places[path], path.parent().unwrap_or(path));
-        let exists = self.disk.exists(path)?;
-        // An unmounted volume leaves an empty mount point, whose files the next mount hides.
-        let is_original = match exists {
-            true => self.disk.identity(path)?.device == known.directory.device,
-            false => (self.disk.identity(parent))
-                .is_ok_and(|found| found == known.parent && found.device == known.directory.device),
-        };
-        if !is_original {
-            let parent = parent.display();
-            return Err(io::Error::other(format!("{parent} was removed or unmounted")));
-        }
-        if !exists {
-            self.disk.create_directories(path)?;
-            self.disk.sync_directory(parent)?;
+    /// Creates the `version-2` directories that were removed, and their removed ancestors.
+    fn ensure_directories(&self, paths: &[&PathBuf]) -> io::Result<()> {
+        // All are checked first, because they may share an ancestor that is created here.
+        let removed = paths.iter().map(|path| self.removed_directories(path));
+        for directory in removed.collect::<io::Result<Vec<_>>>()?.concat() {
+            self.disk.create_directories(directory)?;
+            self.disk.sync_directory(ancestors(directory).nth(1).unwrap_or(directory))?;
         }
         Ok(())
     }
 
-    fn is_replaced(&self, directory: &Path) -> bool {
-        let known = self.inventory.places[directory].directory;
-        self.disk.identity(directory).is_ok_and(|found| found != known)
+    /// Returns the removed part of a path from the top down. Fails unless the rest is on the
+    /// original file system.
+    fn removed_directories<'a>(&self, path: &'a Path) -> io::Result<Vec<&'a Path>> {
+        let (known, mut removed) = (&self.inventory.places[path], Vec::new());
+        for (directory, original) in ancestors(path).zip(&known.ancestors) {
+            if !self.disk.exists(directory)? {
+                removed.insert(0, directory);
+                continue;
+            }
+            // An unmounted volume leaves an empty mount point, whose files the next mount hides.
+            // A directory that was created since cannot be that mount point.
+            let found = self.disk.identity(directory)?;
+            let is_new = found.created > Some(known.noted_at);
+            if found.device == known.directory.device
+                && (removed.is_empty() || is_new || Some(found) == *original)
+            {
+                return Ok(removed);
+            }
+            break;
+        }
+        let parent = path.parent().unwrap_or(path).display();
+        Err(io::Error::other(format!("{parent} was removed or unmounted")))
     }
 
-    /// Returns whether a directory with another history has taken the place of the snapshots'.
-    pub fn is_displaced(&self) -> bool {
-        self.is_replaced(&self.directories.snapshots())
-            && self.check().is_ok_and(|damage| !damage.is_empty())
-            && self.refuse_restored_files().is_err()
+    /// Frees the reserve, and the removed files that only our descriptors keep. These cannot be
+    /// copied back afterwards.
+    pub fn release_space(&mut self) {
+        let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
+        for Damage { part, .. } in self.check().unwrap_or_default() {
+            match (part, &mut self.inventory.base) {
+                (Part::Log(first), _) => drop(self.index.take_kept(first)),
+                (Part::Snapshot(_), Some(base)) => base.kept = None,
+                _ => {}
+            }
+        }
     }
 
     /// Begins a snapshot that no start loads and no purge removes.
@@ -98,7 +116,7 @@ impl Store {
     /// The original file system is gone, or cannot be written.
     pub fn rescue_writer(&self, zxid: Zxid) -> io::Result<SnapshotWriter> {
         let (directory, plain) = (self.directories.snapshots(), Compression::None);
-        self.ensure_directory(&directory)?;
+        self.ensure_directories(&[&directory])?;
         let name = format!("{}{}", names::RESCUE_PREFIX, names::snapshot_name(zxid, plain));
         SnapshotWriter::create_as(&self.disk, &directory, zxid, name, plain)
     }
@@ -112,60 +130,6 @@ impl Store {
         if !self.disk.exists(&data.join("myid"))? {
             write_atomically(&self.disk, data, "myid", format!("{id}\n").as_bytes())?;
             log::warn!("Restored the removed file {}/myid", data.display());
-        }
-        Ok(())
-    }
-
-    /// Fails if a start would continue our history with a file that we do not know.
-    pub(super) fn refuse_later_files(&self) -> io::Result<()> {
-        let is_later = |zxid: &Zxid| *zxid > self.inventory.base_zxid();
-        self.refuse_files(|_, Entry { name, .. }| {
-            let snapshot = names::snapshot_zxid(name).filter(is_later);
-            snapshot.is_some_and(|zxid| !self.inventory.later_snapshots().contains(&zxid))
-                || names::log_zxid(name).filter(is_later).is_some_and(|it| !self.index.may_own(it))
-        })
-    }
-
-    /// Fails if a start would read a log or snapshot that somebody else has put there. A restored
-    /// backup has names that we have used, so only the identity of a file tells.
-    fn refuse_restored_files(&self) -> io::Result<()> {
-        let Some(base) = &self.inventory.base else { return Ok(()) };
-        let loaded = self.newest_snapshot_file(|_| true).ok().flatten().map(|(zxid, _)| zxid);
-        let logs = self.logs()?.into_iter().map(|(first, _)| first);
-        let first_read = logs.filter(|first| Some(*first) <= loaded).max();
-        self.refuse_files(|path, Entry { name, size, .. }| {
-            let known = match (names::log_zxid(name), names::snapshot_zxid(name)) {
-                (Some(log), _) if names::is_plain_log(name) && Some(log) >= first_read => {
-                    match self.index.find(log) {
-                        None if self.index.may_own(log) => return false,
-                        known => known.and_then(|known| known.identity),
-                    }
-                }
-                _ if path == base.path => base.identity,
-                // Later ones are ours or refused, and the base has another name once compressed.
-                (_, Some(zxid)) if zxid >= base.zxid => return false,
-                (_, zxid) if names::is_plain_snapshot(name) && zxid >= loaded => None,
-                _ => return false,
-            };
-            let is_moved_in = path.parent().is_some_and(|directory| self.is_replaced(directory));
-            *size > 0
-                && self.disk.identity(path).is_ok_and(|found| match known {
-                    _ if is_moved_in => known != Some(found),
-                    Some(known) => known.created != found.created,
-                    None => found.created > Some(base.noted_at),
-                })
-        })
-    }
-
-    fn refuse_files(&self, is_foreign: impl Fn(&Path, &Entry) -> bool) -> io::Result<()> {
-        for directory in self.inventory.places.keys() {
-            for entry in self.disk.list(directory)? {
-                let path = directory.join(&entry.name);
-                if is_foreign(&path, &entry) {
-                    let path = path.display();
-                    return Err(io::Error::other(format!("this server did not write {path}")));
-                }
-            }
         }
         Ok(())
     }
@@ -219,12 +183,12 @@ impl Store {
             self.inventory.corrupt.retain(|known| known.part != *part);
             self.index.forget_through(log);
         }
-        // The recorded log may be among the lost files. One that is set aside counts as present.
+        // The recorded log may be among the lost files. One that the snapshot covers must not take
+        // its place: its removal would go unnoticed, and stop a start after a crash.
         let logs = self.index.needed(covered_by);
-        let synced = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
-        let present = self.log_directory().logs()?.into_iter().rfind(|log| *log <= covered_by);
-        let recorded = synced.or(present).or(self.inventory.gap.map(|gap| gap.log));
+        let recorded = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
         self.log_directory().retract(recorded.map_or(Logs::None, Logs::Open))?;
+        self.index.request_record();
         self.epochs().restore(|path| self.set_aside_corrupt(path))
     }
 
