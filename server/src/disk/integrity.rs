@@ -11,6 +11,7 @@ use log::{info, warn};
 use oxkeeper_ledger::write_whole;
 use oxkeeper_monitor::health::{FileDamage, Repair};
 use oxkeeper_store::Store;
+use oxkeeper_store::disk::is_no_space;
 use oxkeeper_store::integrity::{Damage, verify};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -53,7 +54,14 @@ impl FileGuard {
             let (found, is_retry) = report(&self.dispatcher, damage);
             repairs += 1;
             let outcome = match repairs {
-                ..=MAX_REPAIRS => self.repair(is_retry),
+                ..=MAX_REPAIRS => self.repair(is_retry).or_else(|error| {
+                    // Without a quorum, our descriptors may be the only way to get the files back.
+                    if !is_no_space(&error) || !services.status.get().is_serving() {
+                        return Err(error);
+                    }
+                    self.store().release_space();
+                    self.repair(true)
+                }),
                 _ => Err(io::Error::other("the files were damaged again")),
             };
             if let Err(error) = outcome {
@@ -125,6 +133,16 @@ impl FileGuard {
         drop(store);
         // After the request, or a waiting writer could append to the lost log.
         gate.set_held(false);
+        // A writer that waits for space cannot pause, but it rolls.
+        let begun = Instant::now();
+        while self.dispatcher.services.health.disk_full_since_ms().is_some()
+            && begun.elapsed() < TIMEOUT
+        {
+            if !gate.must_roll() {
+                return Ok(());
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
         self.pause_writer().map(drop)
     }
 
@@ -166,14 +184,16 @@ pub fn repair_without_quorum(
     snapshots: &SnapshotRequests,
 ) -> io::Result<()> {
     let store = || unpoisoned(dispatcher.services.store.lock());
-    store().copy_back()?;
     let through = store().last_synced();
-    replace_damaged(dispatcher, || {
-        let committed = dispatcher.core().peer().committed_tree();
-        match committed.filter(|_| committed >= through) {
-            Some(zxid) => snapshots.take_at(dispatcher, zxid),
-            None => Err(io::Error::other("a snapshot needs a quorum")),
-        }
+    let committed = dispatcher.core().peer().committed_tree().filter(|it| Some(*it) >= through);
+    let copied = store().copy_back();
+    match copied {
+        Err(error) if is_no_space(&error) && committed.is_some() => store().release_space(),
+        copied => copied?,
+    }
+    replace_damaged(dispatcher, || match committed {
+        Some(zxid) => snapshots.take_at(dispatcher, zxid),
+        None => Err(io::Error::other("a snapshot needs a quorum")),
     })
 }
 
@@ -198,7 +218,9 @@ fn replace_damaged(
 /// Saves the tree before an exit with damaged files. Returns the outcome for the operator.
 pub fn rescue(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
-    let store = unpoisoned(store.lock());
+    let mut store = unpoisoned(store.lock());
+    // The exit would close the descriptors anyway.
+    store.release_space();
     let mut tree = dispatcher.tree_for_writing();
     let zxid = tree.last_zxid();
     let end = config.snapshot_end(zxid, tree.digest());

@@ -470,6 +470,11 @@ impl TransactionWriter {
     fn wait_for_space(&mut self, bytes: u64) -> Space {
         while !self.dispatcher.services.is_stopping() {
             std::thread::sleep(TRIAL_INTERVAL);
+            // Removed logs take space until they are closed. Without a quorum the periodic check
+            // cannot replace them, because it would have to pause this thread.
+            if self.roll_if_requested() && !self.dispatcher.services.status.get().is_serving() {
+                self.repair_files();
+            }
             if self.ledger.log().has_room(bytes) {
                 return Space::Free;
             }

@@ -38,8 +38,12 @@ impl LogGate {
         self.must_roll.store(true, Ordering::SeqCst);
     }
 
-    pub fn take_roll(&self) -> bool {
-        self.must_roll.swap(false, Ordering::SeqCst)
+    pub fn must_roll(&self) -> bool {
+        self.must_roll.load(Ordering::SeqCst)
+    }
+
+    pub fn note_rolled(&self) {
+        self.must_roll.store(false, Ordering::SeqCst);
     }
 
     /// While the gate is held, the writer behaves as on a full disk.

@@ -21,12 +21,17 @@ impl TransactionWriter {
         may_append
     }
 
-    pub(super) fn roll_if_requested(&mut self) {
-        if self.dispatcher.services.log_gate.take_roll()
-            && let Err(failure) = self.ledger.log().roll()
-        {
+    /// Returns whether it was requested.
+    pub(super) fn roll_if_requested(&mut self) -> bool {
+        let gate = &self.dispatcher.services.log_gate;
+        if !gate.must_roll() {
+            return false;
+        }
+        if let Err(failure) = self.ledger.log().roll() {
             die(&failure.0);
         }
+        gate.note_rolled();
+        true
     }
 
     #[inline]
