@@ -411,8 +411,11 @@ impl Leading {
         self.ping_rounds += 1;
         self.catch_up_promised(now_ms, shared);
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
+        let tick_ms = shared.options.tick_ms;
         let is_late = |l: &Learner| {
-            l.stage >= Stage::CaughtUp && l.unacknowledged.is_older_than(now_ms, limit_ms)
+            l.stage >= Stage::CaughtUp
+                && l.unacknowledged.is_older_than(now_ms, limit_ms)
+                && (l.durable >= l.backlog_end || l.log.duration_ms(tick_ms) >= limit_ms)
         };
         while let Some(at) = self.learners.iter().position(is_late) {
             self.learners.close(shared, at, "a proposal was not acknowledged in time");

@@ -79,6 +79,9 @@ pub(crate) struct Learner {
     /// catch-up may have truncated what was acknowledged there.
     pub durable: Zxid,
     pub unacknowledged: Unacknowledged,
+    /// The last proposal that was queued during a catch-up longer than `syncLimit`. Up to there
+    /// the learner does not serve, and only has to make progress.
+    pub backlog_end: Zxid,
     /// For how long it has acknowledged nothing although proposals wait.
     pub log: Standstill,
     pub pings: Pings,
@@ -107,6 +110,7 @@ impl Learner {
             caught_up_to: Zxid(-1),
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
+            backlog_end: Zxid(-1),
             log: Standstill::default(),
             pings: Pings::default(),
         }

@@ -1087,6 +1087,43 @@ fn a_follower_has_its_time_for_what_was_proposed_during_its_catch_up() {
 }
 
 #[test]
+fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
+    let mut server = established(500);
+    server.give(Input::LinkUp { link: LinkId(2) });
+    let mut ours = info(PacketKind::FOLLOWERINFO, 2, 2);
+    let described = LearnerInfo { is_ours: true, ..LearnerInfo::decode(ours.data.as_deref()) };
+    ours.data = Some(described.encode());
+    server.from(2, ours);
+    server.from(2, ack_epoch(z(2, 3), 2));
+    let limit_ms = u64::from(SYNC_LIMIT) * TICK_MS;
+    // Both followers answer pings. Returns whether the second one stays.
+    let stays_for = |server: &mut Server, ms: u64, links: &[u64]| {
+        let until_ms = server.now_ms + ms;
+        while server.now_ms < until_ms {
+            if server.sleep().iter().any(|line| line == "2> close") {
+                return false;
+            }
+            links.iter().for_each(|link| drop(server.plain_from(*link, PacketKind::PING, z(3, 1))));
+        }
+        true
+    };
+    let commit = |server: &mut Server, counter| {
+        server.propose();
+        server.give(Input::LogSynced { through: z(3, counter) });
+        server.plain_from(1, PacketKind::ACK, z(3, counter));
+    };
+    (1..=10).for_each(|counter| commit(&mut server, counter));
+    assert!(stays_for(&mut server, limit_ms + TICK_MS, &[1]));
+    server.plain_from(2, PacketKind::ACK, z(3, 0));
+    for counter in 1..=8 {
+        server.plain_from(2, PacketKind::ACK, z(3, counter));
+        commit(&mut server, 10 + counter);
+        assert!(stays_for(&mut server, limit_ms / 2, &[1, 2]), "at {counter}");
+    }
+    assert!(!stays_for(&mut server, limit_ms, &[1, 2]), "it makes no progress");
+}
+
+#[test]
 fn acknowledgements_on_an_older_link_do_not_count() {
     let mut server = established(500);
     server.propose();

@@ -286,8 +286,13 @@ impl Leading {
 
     /// Takes a learner's acknowledgement of NEWLEADER.
     pub(super) fn caught_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
-        self.learners[at].stage = Stage::CaughtUp;
-        self.learners[at].unacknowledged.restart(now_ms);
+        let learner = &mut self.learners[at];
+        learner.stage = Stage::CaughtUp;
+        let limit_ms = shared.ticks_ms(shared.options.sync_limit);
+        if learner.is_ours && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
+            learner.backlog_end = self.last_proposed;
+        }
+        learner.unacknowledged.restart(now_ms);
         shared.applicants.remove(&self.learners[at].sid);
         shared.failing_learners.note_success(self.learners[at].sid);
         if self.is_established() {

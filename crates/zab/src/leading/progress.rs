@@ -33,8 +33,12 @@ impl Standstill {
         *self = Self { position, rounds: if stands { self.rounds + 1 } else { 0 } };
     }
 
+    pub fn duration_ms(self, tick_ms: u64) -> u64 {
+        self.rounds * tick_ms / 2
+    }
+
     fn is_stall(self, tick_ms: u64) -> bool {
-        self.rounds * tick_ms / 2 >= stall_ms(tick_ms)
+        self.duration_ms(tick_ms) >= stall_ms(tick_ms)
     }
 }
 
