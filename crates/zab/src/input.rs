@@ -39,6 +39,8 @@ pub enum SyncOrigin {
 pub enum Departure {
     /// It follows the next leader.
     Follow,
+    /// The same, but it gives up the leadership even if no follower can take over.
+    Resign,
     /// Its process ends, so it takes part in no further election.
     Stop,
 }

@@ -497,6 +497,22 @@ fn with_a_voter_of_javas_the_waits_are_those_of_java() {
 }
 
 #[test]
+fn a_leader_resigns_with_or_without_a_successor() {
+    for java in [None, Some(1)] {
+        let mut world = World::new(java);
+        let resign = Input::HandOver { departure: Departure::Resign, to: None };
+        world.peers[2].handle(world.now_ms, resign);
+        // Without a successor it leaves at once. Its log works here, so it may be elected again.
+        if java.is_none() {
+            world.run(INTERVAL_MS);
+        }
+        assert_ne!(world.roles()[2], Role::Leading, "{java:?}");
+        world.run(5000);
+        assert!(!world.roles().contains(&Role::Looking), "it takes part in the next election");
+    }
+}
+
+#[test]
 fn a_leader_hands_over_when_everything_is_committed() {
     let departures = [Departure::Follow, Departure::Stop];
     for (departure, to) in departures

@@ -9,6 +9,7 @@ pub mod ensemble_metrics;
 pub mod hand_over;
 pub mod health_notes;
 pub mod hearing;
+pub mod log_lag;
 pub mod log_work;
 pub mod reactor_handle;
 mod recording;

@@ -4,6 +4,7 @@
 
 use crate::disk::purge::purge;
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::log_lag;
 use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
 use crate::system::pulse::Pulse;
@@ -91,6 +92,7 @@ impl Maintenance {
             let is_reaping = self.reaper.run(&dispatcher, now);
             let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
             self.purge_if_due(now.mono_ms);
+            log_lag::resign_if_behind(&dispatcher);
             self.health.look(&dispatcher, now.mono_ms);
             services.health.awake.fall_asleep();
             dispatcher.let_others_in();

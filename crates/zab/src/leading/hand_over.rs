@@ -87,7 +87,7 @@ impl Leading {
         to: Option<Sid>,
     ) {
         let is_under_way = self.hand_over.as_ref().is_some_and(|it| {
-            it.departure == Departure::Stop || (it.departure, it.to) == (departure, to)
+            it.departure != Departure::Follow || (it.departure, it.to) == (departure, to)
         });
         if !self.is_established()
             || self.is_standalone
@@ -149,7 +149,7 @@ impl Leading {
             return Ok(());
         }
         hand_over.survey.prober.close(shared);
-        if hand_over.step == Step::Announced || hand_over.departure == Departure::Stop {
+        if hand_over.step == Step::Announced || hand_over.departure != Departure::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
             return Err(HANDED_OVER);
         }
@@ -175,10 +175,10 @@ impl Leading {
         let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.takes_probes);
         let fit: Vec<_> =
             self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l, trusts)).collect();
-        let is_stop = it.departure == Departure::Stop;
+        let must_leave = it.departure != Departure::Follow;
         let is_hopeless =
             now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
-        if it.step == Step::Surveying && (!fit.is_empty() || (is_stop && is_hopeless)) {
+        if it.step == Step::Surveying && (!fit.is_empty() || (must_leave && is_hopeless)) {
             (it.step, it.deadline_ms) = (Step::Draining, now_ms + LIMIT_MS);
         }
         // `handed-over-complete`: wait until every proposal is committed, so that its client has

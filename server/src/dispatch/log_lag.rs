@@ -1,0 +1,33 @@
+//! Bounds the memory of a leader whose log is behind. Its followers can commit without it, so
+//! nothing else limits the transactions that wait for its disk.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use log::warn;
+use oxkeeper_replica::core::Input;
+use oxkeeper_zab::{Departure, Role};
+use std::sync::atomic::Ordering;
+
+/// The limit while the log disk is full or the log is lost.
+const MAX_BLOCKED_BYTES: usize = 32 << 20;
+/// The limit for a slow or stalled disk, which a burst or a snapshot must not reach.
+const MAX_UNWRITTEN_BYTES: usize = 512 << 20;
+
+/// Makes this server give up the leadership if too much waits for its log.
+pub fn resign_if_behind(dispatcher: &Dispatcher) {
+    let services = &dispatcher.services;
+    let is_blocked = services.log_gate.is_held() || services.health.disk_full_since_ms().is_some();
+    let bytes = dispatcher.unwritten_bytes.load(Ordering::Relaxed);
+    if bytes <= if is_blocked { MAX_BLOCKED_BYTES } else { MAX_UNWRITTEN_BYTES } {
+        return;
+    }
+    let must_resign = {
+        let core = dispatcher.core();
+        let peer = core.peer();
+        peer.role() == Role::Leading && peer.is_serving() && !peer.is_handing_over()
+    };
+    if must_resign {
+        warn!("The transaction log is {} MiB behind; giving up the leadership", bytes >> 20);
+        let resign = Input::HandOver { departure: Departure::Resign, to: None };
+        dispatcher.handle(services.now(), [resign]);
+    }
+}
