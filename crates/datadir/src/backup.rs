@@ -13,6 +13,7 @@ use crate::purge::purge;
 use crate::{Calendar, Failure, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, OpenMode, read_full};
+use oxkeeper_store::integrity::Gap;
 use oxkeeper_store::log_bytes::{LogBytes as _, LogWindow};
 use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
 use oxkeeper_store::log_format::{
@@ -49,6 +50,8 @@ pub struct Backup {
     bad: BTreeMap<String, (u64, SystemTime)>,
     /// Whether the operator was told that the source has no log.
     has_warned_of_logs: bool,
+    /// Whether the operator was told of the logs that the source has lost last.
+    has_warned_of_loss: bool,
     /// Whether the operator was told that the notes on sessions cannot be copied.
     has_warned_of_notes: bool,
     lock: oxkeeper_store::disk::Lock,
@@ -160,6 +163,7 @@ impl Backup {
             snapshots: BTreeMap::new(),
             bad: BTreeMap::new(),
             has_warned_of_logs: false,
+            has_warned_of_loss: false,
             has_warned_of_notes: false,
             lock,
         })
@@ -188,8 +192,7 @@ impl Backup {
         self.ship_notes(&mut pass);
         let of_snapshots =
             self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name)).max();
-        let of_logs = self.logs.values().filter_map(|shipped| shipped.last_zxid).max();
-        pass.through = of_snapshots.max(of_logs);
+        pass.through = of_snapshots.max(self.last_logged());
         Ok(pass)
     }
 
@@ -205,6 +208,14 @@ impl Backup {
         self.logs.retain(|zxid, _| is_there(&names::log_name(*zxid)));
         self.snapshots.retain(|name, _| is_there(name));
         Ok(())
+    }
+
+    /// Returns whether the source's snapshot directory or the last copied log is gone. A running
+    /// server repairs that, so a failure of [`Backup::pass`] may be temporary.
+    #[must_use]
+    pub fn is_source_damaged(&self) -> bool {
+        let is_gone = |log: &Zxid| !self.source.logs().join(names::log_name(*log)).exists();
+        !self.source.snapshots().exists() || self.logs.keys().next_back().is_some_and(is_gone)
     }
 
     /// Checks that the logs are still where they were named. A new server has none to go by, and a
@@ -267,7 +278,17 @@ impl Backup {
             .collect();
         found.sort();
         match self.compare_histories(&found)? {
-            History::Same => {}
+            History::Same => self.has_warned_of_loss = false,
+            History::Absent(common) if !self.has_lost_logs(&found)? => {
+                self.set_history_aside(common, pass)?
+            }
+            History::Absent(_) if !std::mem::replace(&mut self.has_warned_of_loss, true) => {
+                pass.notes.push(format!(
+                    "{} has lost transaction logs. The backup keeps what it has copied of them",
+                    directory.display()
+                ));
+            }
+            History::Absent(_) => {}
             History::Fork(common) => self.set_history_aside(common, pass)?,
         }
         let first = self.first_needed_log(&found, retain)?;
@@ -374,7 +395,7 @@ impl Backup {
     /// Compares the history of the source with the backup's. `found` are the logs of the source.
     fn compare_histories(&mut self, found: &[Zxid]) -> Result<History, Failure> {
         let mut common = None;
-        let mut is_shared = false;
+        let (mut is_shared, mut is_cut) = (false, false);
         for zxid in self.logs.keys().copied().collect::<Vec<_>>() {
             if found.contains(&zxid) {
                 let shipped = self.logs[&zxid].last_zxid;
@@ -383,14 +404,18 @@ impl Backup {
                 if shared != shipped {
                     return Ok(History::Fork(common));
                 }
-                is_shared = true;
-            } else if found.first().is_some_and(|first| zxid > *first) {
-                // A purge removes the oldest logs only, so this one was truncated.
-                return Ok(History::Fork(common));
+                (is_shared, is_cut) = (true, is_cut && shared.is_none());
+            } else {
+                // A purge removes the oldest logs only.
+                is_cut |= found.first().is_some_and(|first| zxid > *first);
             }
         }
-        let last = self.logs.values().filter_map(|shipped| shipped.last_zxid).max();
-        let Some(last) = last.filter(|_| !is_shared) else { return Ok(History::Same) };
+        if is_cut {
+            return Ok(History::Absent(common));
+        }
+        let Some(last) = self.last_logged().filter(|_| !is_shared) else {
+            return Ok(History::Same);
+        };
         // A purge keeps the log that was written when the oldest snapshot was taken. Without such a
         // log, the snapshot was restored.
         let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
@@ -401,7 +426,36 @@ impl Backup {
         // restore could not tell them apart.
         let seems_to_follow =
             found.first().is_some_and(|first| last >= *first || follows(last, *first));
-        Ok(if was_restored || seems_to_follow { History::Fork(None) } else { History::Same })
+        Ok(if was_restored || seems_to_follow { History::Absent(None) } else { History::Same })
+    }
+
+    fn last_logged(&self) -> Option<Zxid> {
+        self.logs.values().filter_map(|shipped| shipped.last_zxid).max()
+    }
+
+    /// Returns whether the logs that the source lacks were removed under the running server, whose
+    /// history continues the backup's. `found` are its logs.
+    fn has_lost_logs(&self, found: &[Zxid]) -> Result<bool, Failure> {
+        let Some(last) = self.last_logged() else { return Ok(false) };
+        let snapshots = self.wanted_snapshots(None)?;
+        let oldest = self.logs.keys().next();
+        let new_logs =
+            found.iter().filter(|log| Some(*log) > oldest && !self.logs.contains_key(log));
+        let new_snapshots = snapshots.iter().map(|(zxid, _)| zxid).filter(|zxid| **zxid > last);
+        let next = new_logs.chain(new_snapshots).min();
+        let is_repaired = gaps(&self.disk, &self.source)?.iter().any(|gap| {
+            gap.covered_by >= last && snapshots.iter().any(|(zxid, _)| *zxid == gap.covered_by)
+        });
+        // Before the repair only the old files tell. A restore or a leader's snapshot replaces all
+        // of them, and a truncation is followed by a new epoch.
+        let is_copied = |(_, name): &(Zxid, String)| {
+            state_of(&self.source.snapshots().join(name)) == state_of(&self.target.join(name))
+        };
+        let is_unchanged = (snapshots.is_empty()
+            || snapshots.iter().any(is_copied)
+            || found.iter().any(|log| self.logs.contains_key(log)))
+            && next.is_none_or(|next| next.epoch() == last.epoch());
+        Ok(next.is_none_or(|next| *next > last) && (is_repaired || is_unchanged))
     }
 
     /// Compares a copied log with the source's log of the same name.
@@ -429,6 +483,10 @@ impl Backup {
             let shipped = self.logs.get_mut(&zxid).expect("the log was looked up above");
             shipped.is_compared = true;
             return Ok(Common::Through(shipped.last_zxid));
+        }
+        // No server empties a log or removes its header.
+        if !equal(&source, &target, 0, FILE_HEADER.len() as u64).map_err(read)? {
+            return Ok(Common::Purged);
         }
         let mut theirs = LogWindow::of(source).map_err(read)?;
         let mut ours = LogWindow::of(target).map_err(|error| self.failed(&name, &error))?;
@@ -576,13 +634,16 @@ enum History {
     Same,
     /// It differs behind this transaction, or has none in common with the backup.
     Fork(Option<Zxid>),
+    /// It lacks the logs after this transaction, which no purge explains. This is a fork, unless
+    /// they were lost.
+    Absent(Option<Zxid>),
 }
 
 /// What a copied log has in common with the source's.
 enum Common {
     /// Its records up to this one, or none.
     Through(Option<Zxid>),
-    /// The server has just purged its log.
+    /// The server has just purged its log, or somebody has emptied it.
     Purged,
 }
 
@@ -634,13 +695,14 @@ fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failu
     }
 }
 
-/// Returns the number of snapshots of a source without any log; 0 if it has one, or if
+/// Returns the number of snapshots of a source without any log; 0 if it has or has lost one, or if
 /// [`check_log_directory`] has a record to go by.
 fn snapshots_without_logs(disk: &DiskRef, source: &Directories) -> Result<usize, Failure> {
     let list = |directory: PathBuf| {
         disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))
     };
-    if list(source.logs())?.iter().any(|entry| names::log_zxid(&entry.name).is_some()) {
+    let is_log = |name: &str| names::log_zxid(name).is_some() || Gap::parse(name).is_some();
+    if list(source.logs())?.iter().any(|entry| is_log(&entry.name)) {
         return Ok(0);
     }
     let entries = list(source.snapshots())?;
@@ -651,6 +713,13 @@ fn snapshots_without_logs(disk: &DiskRef, source: &Directories) -> Result<usize,
     }
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
     Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
+}
+
+/// Returns the logs that the server has replaced with a snapshot.
+fn gaps(disk: &DiskRef, source: &Directories) -> Result<Vec<Gap>, Failure> {
+    let directory = source.logs();
+    let entries = disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
+    Ok(entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect())
 }
 
 fn has_no_logs(source: &Directories) -> String {

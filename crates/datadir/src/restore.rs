@@ -123,14 +123,20 @@ pub fn build(
             from.logs().display()
         ));
     }
+    let fail = |reason: &str, mut notes: Vec<String>| {
+        let may_have_it = |earlier: &&Earlier| wanted.is_none_or(|wanted| wanted <= earlier.last);
+        notes.extend(earlier.iter().filter(may_have_it).map(|earlier| earlier.advice(calendar)));
+        Failure::unexpected(with_notes(reason, &notes))
+    };
     for file in
         snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
     {
-        match restore_from(&disk, from, file, &logs, wanted, ignore_digests)? {
+        let attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests);
+        match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
                 let may_be_meant = |earlier: &&Earlier| match point {
-                    Point::End => false,
+                    Point::End => restored.zxid < earlier.last,
                     Point::Zxid(zxid) => zxid <= earlier.last,
                     // The earlier history was in use until the first transaction of this one.
                     Point::Time(_) => {
@@ -146,12 +152,6 @@ pub fn build(
             Attempt::TryOlder(reason) => notes.push(reason),
         }
     }
-    notes.extend(
-        earlier
-            .iter()
-            .filter(|earlier| wanted.is_some_and(|wanted| wanted <= earlier.last))
-            .map(|earlier| earlier.advice(calendar)),
-    );
     let first = snapshots[0].zxid;
     let reason = match wanted {
         Some(wanted) => format!(
@@ -159,7 +159,7 @@ pub fn build(
         ),
         None => "no snapshot can be used".to_owned(),
     };
-    Err(Failure::unexpected(with_notes(&reason, &notes)))
+    Err(fail(&reason, notes))
 }
 
 /// Refuses a dataDir without the logs that belong to it, unless a zxid says what is wanted. Its

@@ -101,7 +101,8 @@ impl Server {
         while !view.next_chunk(&self.tree, &mut bytes, 1 << 20) {}
         writer.write_all(&bytes).unwrap();
         let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest: self.tree.digest() };
-        writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) }).unwrap();
+        let file = writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) });
+        self.store.note_verified(&file.unwrap());
         drop(self.tree.end_view(view));
         self.log.roll().unwrap();
     }
@@ -169,6 +170,8 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     let newest = build(&backup, Point::End).unwrap();
     assert_eq!((newest.tree.digest(), newest.zxid), (server.tree.digest(), Zxid(50)));
     assert_eq!(build(&backup.join("earlier-1"), Point::End).unwrap().tree.node_count(), given_up);
+    assert!(newest.notes.concat().contains("earlier-1"), "it reaches further");
+    assert!(build(&backup, Point::Zxid(Zxid(90))).err().unwrap().message.contains("earlier-1"));
     // A zxid of both histories gives a note, and a time of the old history an error.
     let of_both = build(&backup, Point::Zxid(Zxid(40))).unwrap();
     assert!(of_both.notes.iter().any(|note| note.contains("earlier-1")), "{:?}", of_both.notes);
@@ -482,5 +485,48 @@ fn compressed_snapshots_are_detected_by_content() {
             build(&scratch.path().join("given"), Point::End).unwrap().tree.node_count(),
             server.nodes()
         );
+    }
+}
+
+#[test]
+fn logs_that_a_running_server_loses_stay_in_the_backup() {
+    type Loss = fn(&Path);
+    let losses: [Loss; 4] = [
+        |files| fs::remove_file(files.join("log.b")).unwrap(),
+        |files| fs::write(files.join("log.b"), "").unwrap(),
+        |files| ["log.1", "log.b"].iter().for_each(|it| fs::remove_file(files.join(it)).unwrap()),
+        |files| fs::remove_dir_all(files).unwrap(),
+    ];
+    for (case, lose) in losses.into_iter().enumerate() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (data, backup) =
+            (Directories::one(scratch.path().join("data")), scratch.path().join("backup"));
+        let mut server = Server::start(&data, 0);
+        server.create(10);
+        server.snapshot();
+        server.create(10);
+        let mut running = Backup::open(data.clone(), &backup).unwrap();
+        running.pass(None).unwrap();
+        let mut assert_reaches = |zxid| {
+            assert!(running.pass(None).is_ok() || running.is_source_damaged(), "{case}");
+            assert_eq!(build(&backup, Point::End).unwrap().zxid, Zxid(zxid), "{case}");
+        };
+
+        lose(&data.logs());
+        assert_reaches(20);
+        server.store.reclaim_directories().unwrap();
+        assert_reaches(20);
+        let damage = server.store.check().unwrap();
+        server.snapshot();
+        server.store.finish_repair(&damage).unwrap();
+        assert_reaches(20);
+        drop(running);
+        assert_eq!(back_up(&data, &backup).through, Some(Zxid(20)), "{case}");
+        server.create(5);
+        for _ in 0..2 {
+            assert_eq!(back_up(&data, &backup).through, Some(Zxid(25)), "{case}");
+        }
+        assert_eq!(build(&backup, Point::Zxid(Zxid(15))).unwrap().zxid, Zxid(15), "{case}");
+        assert!(!backup.join("earlier-1").exists(), "{case}");
     }
 }

@@ -11,7 +11,7 @@ use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str)
@@ -181,6 +181,9 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
     Ok(code)
 }
 
+/// How long a running backup waits for the repair of removed files.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
+
 pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     let source = places(matches, "from")?.expect("one of them is required");
     let target = path(matches, "to").expect("required");
@@ -189,8 +192,23 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     let interval =
         Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
     let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
+    let mut failing_since = None;
     loop {
-        let pass = shipping.pass(retain)?;
+        let pass = match shipping.pass(retain) {
+            Err(failure) if !is_once && shipping.is_source_damaged() => {
+                let since = failing_since.get_or_insert_with(|| {
+                    eprintln!("Waiting for the server to repair its files: {}", failure.message);
+                    Instant::now()
+                });
+                if since.elapsed() > REPAIR_TIMEOUT {
+                    return Err(failure);
+                }
+                std::thread::sleep(interval);
+                continue;
+            }
+            pass => pass?,
+        };
+        failing_since = None;
         for note in &pass.notes {
             eprintln!("{note}");
         }
