@@ -6,6 +6,7 @@ use crate::error::Error;
 use crate::snapshot::Reach;
 use crate::walk::Step;
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::integrity::Gap;
 use oxkeeper_store::standing::Record;
 use oxkeeper_store::{DiskRef, RealDisk, names};
 use std::cell::{Cell, OnceCell};
@@ -94,7 +95,8 @@ impl<'a> History<'a> {
             let mut found = Vec::new();
             for entry in entries {
                 let (name, label) = split_label(&entry.name);
-                if names::is_plain_log(name) {
+                // A log that a repair has given up is no history of its own.
+                if names::is_plain_log(name) && Gap::parse(&entry.name).is_none() {
                     aside.extend(label.map(str::to_owned));
                 }
                 if let Some(zxid) = parse(name).filter(|_| label == source.aside.as_deref()) {

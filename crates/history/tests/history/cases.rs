@@ -208,6 +208,13 @@ fn a_history_that_a_restore_has_set_aside_can_be_read() {
 }
 
 #[test]
+fn a_lost_log_is_not_offered_as_a_history() {
+    let server = three_logs(10);
+    std::fs::write(server.path("oxkeeper.aside.log.1.lost-3"), "").unwrap();
+    assert_eq!(open(&server).set_aside().count(), 0);
+}
+
+#[test]
 fn a_session_has_its_clients_refusals_and_end() {
     let (mut server, session) = (Server::new(), SessionId(1));
     let ephemeral = Write::Create("/e".to_owned(), None, 0, Kind::Ephemeral(session));
