@@ -79,7 +79,7 @@ pub fn hand_over(
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
-    let mut before = Before::default();
+    let (mut before, begun_ms) = (Before::default(), clock::now_ms());
     before.note(&server.dispatcher);
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
@@ -93,8 +93,17 @@ pub fn hand_over(
     let members = server.dispatcher.core().peer().config().clone();
     let question = check::question(config, &members, content.as_deref(), &held);
     check::ask(&program, &question, orders)?;
-    let exec =
-        Exec { reloader, server, reactors, program, content, question, callers, files: &files };
+    let exec = Exec {
+        reloader,
+        server,
+        reactors,
+        program,
+        content,
+        question,
+        callers,
+        files: &files,
+        begun_ms,
+    };
     for _ in 1..ROUNDS {
         match exec.round(&mut before, orders) {
             Err(Refusal::Busy(reason)) => info!("Reload: trying again, since {reason}"),
@@ -346,6 +355,8 @@ struct Exec<'a> {
     question: Value,
     callers: &'a [UnixStream],
     files: &'a FileGuard,
+    /// When the reload began, by the monotonic clock.
+    begun_ms: u64,
 }
 
 impl Exec<'_> {

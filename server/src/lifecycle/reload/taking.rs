@@ -351,15 +351,13 @@ impl Taken {
             Outcome::replaced(failure, pause_ms, kept.len() - ended, parcel.closed + ended);
         let level = if failure.is_some() { Level::Error } else { Level::Info };
         outcome.text.lines().for_each(|line| log!(level, "{line}"));
-        let mut remarks = parcel.remarks;
         if let Some((what, since_ms)) = parcel.repaired {
             let damage = FileDamage { what, since_ms, repair: Repair::Done };
             if damage.is_reported(clock::now_ms()) && health.file_damage().is_none() {
-                remarks.push(format!("The data files were repaired ({})", damage.what));
                 health.set_file_damage(damage);
             }
         }
-        for remark in remarks {
+        for remark in parcel.remarks {
             warn!("Reload: {remark}");
             outcome.text += &format!("\n{remark}");
         }

@@ -169,6 +169,11 @@ impl Exec<'_> {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
+        let damage = services.health.file_damage();
+        let mut remarks = self.unread_settings(&services.config);
+        let repaired_now = damage.as_ref().filter(|it| it.since_ms >= self.begun_ms);
+        remarks
+            .extend(repaired_now.map(|it| format!("The data files were repaired ({})", it.what)));
         Parcel {
             content: self.content.clone(),
             started_ms: self.reloader.started_ms,
@@ -181,7 +186,7 @@ impl Exec<'_> {
             left: Vec::new(),
             closed: 0,
             members: None,
-            repaired: services.health.file_damage().map(|it| (it.what, it.since_ms)),
+            repaired: damage.map(|it| (it.what, it.since_ms)),
             terms: admission::terms(
                 &services.config,
                 &services.schemes,
@@ -189,7 +194,7 @@ impl Exec<'_> {
                 &state.connections,
             ),
             endings: server.on_call.describe_endings(),
-            remarks: self.unread_settings(&services.config),
+            remarks,
         }
     }
 
