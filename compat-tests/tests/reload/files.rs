@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use oxkeeper_compat_tests::ensemble::Ensemble;
 use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::small_disk::SmallDisk;
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, four_letter};
 use oxkeeper_compat_tests::wire::{op, request};
 
@@ -35,6 +36,7 @@ fn a_reload_repairs_the_files_first() {
         change(&server.data_directory().join("version-2")).expect("our files");
         server.resume();
         assert!(reload(server).contains("repaired") && health(server).contains("repaired"));
+        assert!(!reload(server).contains("repaired") && health(server).contains("repaired"));
         client.must(&request::create("/after", ""));
         server.kill();
         server.restart();
@@ -155,4 +157,48 @@ fn members_repair_their_logs_in_an_election() {
     fs::write(server.data_directory().join("version-2/acceptedEpoch"), "77").expect("writable");
     assert_eq!(try_reload(server.process_id()).code, Some(BROKEN));
     assert_eq!(files_named(server, "snapshot.").len(), snapshots);
+}
+
+#[test]
+fn removing_the_logs_of_a_full_disk_makes_room_for_the_repair() {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(directory.path.join("small"));
+    let data = disk.path.join("data");
+    let Standalone { server, .. } =
+        &mut Standalone::start(|options| options.line("dataDir", &data.display().to_string()));
+    let mut client = Client::open(server.address());
+    // The tree outgrows the reserve, so the snapshot also needs the space of the log.
+    let (mut created, value) = (0, "x".repeat(500_000));
+    loop {
+        client.send(&request::create(&format!("/{created}"), &value));
+        if client.try_reply().is_none_or(|(error, _)| error != 0) {
+            break;
+        }
+        created += 1;
+    }
+    fs::remove_file(data.join("version-2/log.1")).expect("the open log");
+    assert!(server.terminate().success());
+    server.restart();
+    assert_has(server, &[&format!("/{}", created - 1)]);
+}
+
+#[test]
+fn a_leader_that_cannot_log_gives_up_the_leadership() {
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("blocked leader", &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    let leader = &ensemble.members[2].server;
+    let mut client = Client::open(ensemble.members[0].server.address());
+    client.must(&request::create("/large", ""));
+    leader.wait_for_log("Creating new log file");
+    let foreign = leader.data_directory().join("version-2/snapshot.ff00000000");
+    fs::write(foreign, "foreign").expect("writable");
+    files_named(leader, "log.").iter().for_each(|log| fs::remove_file(log).expect("a log"));
+    assert_eq!(try_reload(leader.process_id()).code, Some(BROKEN));
+
+    let value = "x".repeat(1_000_000);
+    (0..34).for_each(|n| client.must(&request::create(&format!("/large/{n}"), &value)));
+    leader.wait_for_log("giving up the leadership");
+    let successor = ensemble.wait_for_leader_among(&[0, 1]);
+    assert_has(&ensemble.members[successor].server, &["/large/33"]);
 }
