@@ -32,6 +32,11 @@ impl Progress {
         Self::start(label, "{bytes}", None)
     }
 
+    /// Shows only the elapsed time.
+    pub fn step(label: &str) -> Self {
+        Self::start(label, "running", None)
+    }
+
     /// Shows nothing.
     pub fn hidden() -> Self {
         Self { bar: ProgressBar::hidden(), painter: None }

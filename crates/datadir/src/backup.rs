@@ -10,7 +10,7 @@
 //! backup.
 
 use crate::purge::purge;
-use crate::{Calendar, Failure, earlier};
+use crate::{Calendar, Failure, OnBytes, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, OpenMode, read_full};
 use oxkeeper_store::integrity::Gap;
@@ -176,14 +176,26 @@ impl Backup {
     /// A file cannot be read or written, or the source has its logs elsewhere. The backup stays
     /// usable.
     pub fn pass(&mut self, retain: Option<usize>) -> Result<Pass, Failure> {
+        self.pass_with_progress(retain, &|_| {})
+    }
+
+    /// Does the same as [`Self::pass`], and reports the bytes that it copies.
+    ///
+    /// # Errors
+    /// As [`Self::pass`].
+    pub fn pass_with_progress(
+        &mut self,
+        retain: Option<usize>,
+        progress: OnBytes<'_>,
+    ) -> Result<Pass, Failure> {
         let mut pass = Pass::default();
         pass.notes.extend(self.lock.warning.take());
         self.check_source(&mut pass)?;
         loop {
             let damaged = self.bad.len();
             // Logs come first, since a snapshot is useful only with the log behind it.
-            self.ship_logs(retain, &mut pass)?;
-            self.ship_snapshots(retain, &mut pass)?;
+            self.ship_logs(retain, &mut pass, progress)?;
+            self.ship_snapshots(retain, &mut pass, progress)?;
             // An older snapshot replaces each damaged one, and needs its logs, too.
             if retain.is_none() || self.bad.len() == damaged {
                 break;
@@ -267,7 +279,12 @@ impl Backup {
         }
     }
 
-    fn ship_logs(&mut self, retain: Option<usize>, pass: &mut Pass) -> Result<(), Failure> {
+    fn ship_logs(
+        &mut self,
+        retain: Option<usize>,
+        pass: &mut Pass,
+        progress: OnBytes<'_>,
+    ) -> Result<(), Failure> {
         let directory = self.source.logs();
         let entries =
             self.disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
@@ -293,7 +310,7 @@ impl Backup {
         }
         let first = self.first_needed_log(&found, retain)?;
         for (index, zxid) in found.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first) {
-            self.ship_log(*zxid, found.get(index + 1).is_some(), pass)?;
+            self.ship_log(*zxid, found.get(index + 1).is_some(), pass, progress)?;
         }
         Ok(())
     }
@@ -316,7 +333,13 @@ impl Backup {
             .map(|needed| self.logs.keys().next().map_or(needed, |shipped| needed.min(*shipped))))
     }
 
-    fn ship_log(&mut self, zxid: Zxid, is_followed: bool, pass: &mut Pass) -> Result<(), Failure> {
+    fn ship_log(
+        &mut self,
+        zxid: Zxid,
+        is_followed: bool,
+        pass: &mut Pass,
+        progress: OnBytes<'_>,
+    ) -> Result<(), Failure> {
         let name = names::log_name(zxid);
         let path = self.source.logs().join(&name);
         let read = |error: io::Error| Failure::of_file(&path, &error);
@@ -363,6 +386,7 @@ impl Backup {
             let (bytes, records) = tail.next().map_err(read)?;
             if let Some((last_record, last_zxid)) = records.last {
                 target.write_all_at(&bytes[..records.length], shipped.end).map_err(written)?;
+                progress(records.length as u64);
                 is_unsynced = true;
                 shipped.last_record = shipped.end + last_record;
                 shipped.last_zxid = Some(last_zxid);
@@ -587,7 +611,12 @@ impl Backup {
                 && snapshot::looks_complete(&self.disk, path).unwrap_or(false)
     }
 
-    fn ship_snapshots(&mut self, retain: Option<usize>, pass: &mut Pass) -> Result<(), Failure> {
+    fn ship_snapshots(
+        &mut self,
+        retain: Option<usize>,
+        pass: &mut Pass,
+        progress: OnBytes<'_>,
+    ) -> Result<(), Failure> {
         let directory = self.source.snapshots();
         // A new backup is useful as soon as it has the newest snapshot.
         for (_, name) in self.wanted_snapshots(retain)? {
@@ -602,7 +631,7 @@ impl Backup {
                 continue;
             }
             let temporary = self.target.join(format!("{}{name}", names::TEMPORARY_PREFIX));
-            if !copy_snapshot(&path, &temporary, state.1)? {
+            if !copy_snapshot(&path, &temporary, state.1, progress)? {
                 continue;
             }
             if let Err(error) = snapshot::verify(&self.disk, &temporary) {
@@ -648,7 +677,12 @@ enum Common {
 }
 
 /// Copies a file with its time of change. Returns false if the server has just purged it.
-fn copy_snapshot(from: &Path, to: &Path, changed: SystemTime) -> Result<bool, Failure> {
+fn copy_snapshot(
+    from: &Path,
+    to: &Path,
+    changed: SystemTime,
+    progress: OnBytes<'_>,
+) -> Result<bool, Failure> {
     let read = |error: io::Error| Failure::of_file(from, &error);
     let written = |error: io::Error| Failure::of_file(to, &error);
     let mut source = match File::open(from) {
@@ -666,6 +700,7 @@ fn copy_snapshot(from: &Path, to: &Path, changed: SystemTime) -> Result<bool, Fa
             break;
         }
         target.write_all(&piece[..n]).map_err(written)?;
+        progress(n as u64);
     }
     // Where the time cannot be set, the next run copies the snapshot again.
     let _ = target.set_modified(changed);

@@ -66,6 +66,9 @@ impl From<io::Error> for Failure {
     }
 }
 
+/// Receives the number of bytes that long work has just read or copied.
+pub type OnBytes<'a> = &'a dyn Fn(u64);
+
 /// Formats times as Java does, in the user's time zone.
 pub trait Calendar {
     /// Formats like `Date.toString`: `Mon Nov 23 03:45:32 UTC 2026`.

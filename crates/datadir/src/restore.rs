@@ -2,7 +2,7 @@
 //! is checked, and written as a snapshot on which a server can start, Java's too.
 
 use crate::snapshot::{Snapshot, exact_from, load_on, verify};
-use crate::{Calendar, Failure, earlier};
+use crate::{Calendar, Failure, OnBytes, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_store::adopt as store_adopt;
@@ -72,6 +72,20 @@ pub fn build(
     ignore_digests: bool,
     calendar: &dyn Calendar,
 ) -> Result<Restored, Failure> {
+    build_with_progress(from, point, ignore_digests, calendar, &|_| {})
+}
+
+/// Does the same as [`build`], and reports the bytes of the snapshots and logs that it applies.
+///
+/// # Errors
+/// As [`build`].
+pub fn build_with_progress(
+    from: &Directories,
+    point: Point,
+    ignore_digests: bool,
+    calendar: &dyn Calendar,
+    progress: OnBytes<'_>,
+) -> Result<Restored, Failure> {
     let disk = RealDisk::shared();
     if !from.snapshots().is_dir() {
         return Err(Failure::unexpected(format!(
@@ -131,7 +145,7 @@ pub fn build(
     for file in
         snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
     {
-        let attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests);
+        let attempt = restore_from(&disk, from, file, &logs, wanted, ignore_digests, progress);
         match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
                 notes.append(&mut restored.notes);
@@ -197,6 +211,7 @@ fn restore_from(
     logs: &[Log],
     wanted: Option<Zxid>,
     ignore_digests: bool,
+    progress: OnBytes<'_>,
 ) -> Result<Attempt, Failure> {
     let path = from.snapshots().join(&file.name);
     let fuzzy = |exact: Zxid| {
@@ -210,6 +225,7 @@ fn restore_from(
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Attempt::TryOlder(failure.message)),
     };
+    progress(fs::metadata(&path).map_or(0, |metadata| metadata.len()));
     if let Err(reason) = &snapshot.end {
         return Ok(Attempt::TryOlder(format!("{} is damaged: {reason}", path.display())));
     }
@@ -242,7 +258,7 @@ fn restore_from(
         digests_matched: 0,
         notes: Vec::new(),
     };
-    replay(disk, from, logs, (wanted, exact), &mut restored, &mut mismatch)?;
+    replay(disk, from, logs, (wanted, exact), &mut restored, &mut mismatch, progress)?;
     if restored.zxid < exact {
         // Backups copy logs before snapshots, so the transactions that this snapshot contains may
         // be missing in the log.
@@ -283,6 +299,7 @@ fn replay(
     (wanted, exact): (Option<Zxid>, Zxid),
     restored: &mut Restored,
     mismatch: &mut Option<(Zxid, u64, u64)>,
+    progress: OnBytes<'_>,
 ) -> Result<(), Failure> {
     let first = logs.iter().rposition(|log| log.zxid <= restored.zxid).unwrap_or(0);
     let is_past = |zxid: Zxid| wanted.is_some_and(|wanted| zxid > wanted);
@@ -332,6 +349,7 @@ fn replay(
             restored.zxid = record.zxid;
             restored.time_ms = Some(logged.header.time);
             restored.transactions += 1;
+            progress(record.payload.len() as u64);
         })?;
         if let Some(wrong) = wrong {
             let reason =

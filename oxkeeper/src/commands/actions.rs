@@ -4,6 +4,7 @@ use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::Local;
 use crate::{java, load, locate, manual, output, preflight, when, words};
 use clap::ArgMatches;
+use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_proto::Zxid;
@@ -193,7 +194,10 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
     let mut failing_since = None;
     loop {
-        let pass = match shipping.pass(retain) {
+        let progress = Progress::bytes("Backing up");
+        let pass = shipping.pass_with_progress(retain, &|bytes| progress.add(bytes));
+        drop(progress);
+        let pass = match pass {
             Err(failure) if !is_once && shipping.is_source_damaged() => {
                 let since = failing_since.get_or_insert_with(|| {
                     eprintln!("Waiting for the server to repair its files: {}", failure.message);
@@ -243,7 +247,11 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         ),
         _ => restore::Point::End,
     };
-    let mut restored = restore::build(&from, point, matches.get_flag("ignore-digests"), &local)?;
+    let (progress, ignores_digests) =
+        (Progress::bytes("Restoring"), matches.get_flag("ignore-digests"));
+    let add = |bytes| progress.add(bytes);
+    let mut restored = restore::build_with_progress(&from, point, ignores_digests, &local, &add)?;
+    drop(progress);
     for note in &restored.notes {
         eprintln!("{note}");
     }
@@ -265,7 +273,9 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
             || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
         let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };
         restored.notes.clear();
+        let progress = Progress::step("Writing and verifying the snapshot");
         let written = restore::write(&mut restored, &to, may_hold)?;
+        drop(progress);
         restored.notes.iter().for_each(|note| eprintln!("{note}"));
         say!("written and read back: {}", written.display());
     }

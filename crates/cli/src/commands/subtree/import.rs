@@ -253,8 +253,7 @@ impl Importer<'_> {
 
     fn keep_or_replace(&mut self, path: &str, node: &Node, has_same_acl: bool) {
         if self.on_existing != OnExisting::Replace {
-            self.report.kept += 1;
-            return;
+            return self.report.keep(path);
         }
         let (session, data) = (self.context.session, node.data.as_deref().unwrap_or_default());
         if let Err(error) = session.call(path, |zk| zk.set(path, Some(data), -1)) {

@@ -18,7 +18,7 @@ pub struct Report<'a> {
     ephemerals: u64,
     pub created: u64,
     pub replaced: u64,
-    pub kept: u64,
+    kept: u64,
     failed: Vec<Failed>,
 }
 
@@ -34,6 +34,11 @@ struct Failed {
 impl<'a> Report<'a> {
     pub fn new(root: &'a str, total: u64, ephemerals: u64) -> Self {
         Self { root, total, ephemerals, created: 0, replaced: 0, kept: 0, failed: Vec::new() }
+    }
+
+    pub fn keep(&mut self, path: &str) {
+        // The root always exists, so it is not counted at all.
+        if path == "/" { self.total -= 1 } else { self.kept += 1 }
     }
 
     pub fn fail(&mut self, path: &str, node: &Node, operation: &'static str, error: CallError) {
