@@ -26,7 +26,8 @@ ROWS_OF_FILE = 10
 CONFIGURATION = """<clickhouse>
   <logger><level>trace</level><log>{directory}/clickhouse.log</log><async>0</async></logger>
   <zookeeper>{nodes}<zookeeper_load_balancing>in_order</zookeeper_load_balancing></zookeeper>
-  <keeper_map_path_prefix>/keeper_map</keeper_map_path_prefix>
+  <keeper_map_path_prefix>/clickhouse/keeper_map</keeper_map_path_prefix>
+  <series_keeper_path>/clickhouse/ids/series</series_keeper_path>
   <s3><use_environment_credentials>0</use_environment_credentials><region>us-east-1</region></s3>
   <send_crash_reports><enabled>0</enabled></send_crash_reports>
 </clickhouse>"""
@@ -133,14 +134,14 @@ def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
             rows = range(file * ROWS_OF_FILE, (file + 1) * ROWS_OF_FILE)
             bucket.objects[f"{mode}/{file:02}.csv"] = "".join(f"{row}\n" for row in rows).encode()
         # A file is done when that is recorded in ZooKeeper, which comes after its rows.
-        done = f"zookeeper_path = '/queues/{mode}' AND status = 'Processed'"
+        done = f"zookeeper_path = '/clickhouse/queues/{mode}' AND status = 'Processed'"
         query = f"SELECT count() FROM system.s3queue_metadata_cache WHERE {done}"
         house.wait_for(query, files.stop)
 
     mark("begin", f"S3Queue {mode}")
     house.run(
         f"CREATE TABLE {mode} (n UInt64) ENGINE = S3Queue('{bucket.url}/{mode}/*.csv', 'test', "
-        f"'test', 'CSV') SETTINGS mode = '{mode}', keeper_path = '/queues/{mode}', "
+        f"'test', 'CSV') SETTINGS mode = '{mode}', keeper_path = '/clickhouse/queues/{mode}', "
         "processing_threads_num = 1, polling_min_timeout_ms = 100, polling_max_timeout_ms = 200"
     )
     house.run(f"CREATE TABLE {mode}_rows (n UInt64) ENGINE = Memory")

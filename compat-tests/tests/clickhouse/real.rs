@@ -104,11 +104,11 @@ fn received(server: &Server) -> u64 {
     answer.lines().find_map(|line| line.strip_prefix("Received: ")?.parse().ok()).expect("a number")
 }
 
-/// Starts a server on which ClickHouse may create znodes only below those that were made for it.
+/// Starts a server on which ClickHouse may create znodes only below `/clickhouse`.
 fn start_shared(subject: Subject, is_on: bool) -> Server {
     let server = Server::start(subject, &Options::usual().line(OPTION, &is_on.to_string()));
     let mut client = Client::plain(server.address());
-    client.create(&["/clickhouse", "/keeper_map", "/queues"]);
+    client.create(&["/clickhouse"]);
     client.expect(request::set_acl("/", &[acl(1, "world", "anyone")], -1), "v0");
     server
 }
@@ -123,12 +123,14 @@ fn large_tables() {
             match moment {
                 // More metadata than one recursive removal takes.
                 "halfway" => {
-                    client.create(&["/queues/unordered/more"]);
+                    client.create(&["/clickhouse/queues/unordered/more"]);
                     for number in 0..700 {
-                        client.create(&[&format!("/queues/unordered/more/{number:01000}")]);
+                        client.create(&[&format!(
+                            "/clickhouse/queues/unordered/more/{number:01000}"
+                        )]);
                     }
                 }
-                "end" => client.expect(exists("/queues/unordered"), "-101"),
+                "end" => client.expect(exists("/clickhouse/queues/unordered"), "-101"),
                 _ => {}
             }
         });
