@@ -73,8 +73,13 @@ pub fn conflicts(views: &[View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<C
 fn is_same_split(a: &Conflict, b: &Conflict) -> bool {
     match (a, b) {
         (Conflict::Standalone { server: a, .. }, Conflict::Standalone { server: b, .. }) => a == b,
-        (Conflict::Leaders { leaders: a, .. }, Conflict::Leaders { leaders: b, .. }) => {
+        (
+            Conflict::Leaders { leaders: a, lister, server },
+            Conflict::Leaders { leaders: b, lister: other_lister, server: other_server },
+        ) => {
+            // Two servers that list each other may each guess other ids for their leaders.
             BTreeSet::from_iter(a) == BTreeSet::from_iter(b)
+                || (lister, server) == (other_server, other_lister)
         }
         _ => false,
     }
