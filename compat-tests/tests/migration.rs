@@ -148,7 +148,7 @@ fn logs_without_a_snapshot_need_a_setting() {
     let mut server =
         Server::spawn_in(Oxkeeper, &options.line("dataLogDir", "logs"), &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(3));
-    assert_outcome(preflight(&server), 3, "Snapshot directory has log files");
+    assert_outcome(preflight(&server), 3, "holds transaction logs");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
 use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
-use oxkeeper_store::store::{INITIALIZE, check_places};
+use oxkeeper_store::store::INITIALIZE;
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use std::fs;
 use std::path::Path;
@@ -181,7 +181,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     if let Some(places) = usable {
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
-        check_layout(&mut report, places, trusts_logs);
+        check_first_snapshot(&mut report, places, trusts_logs);
         check_files(&mut report, places)?;
         if let Some(warning) = keeper::warning(places) {
             report.odd(&warning);
@@ -303,12 +303,8 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
     report.bad(EXIT_UNEXPECTED_ERROR, &text);
 }
 
-/// Checks that snapshots and logs are where a start expects them. `trusts_logs` is
-/// `snapshot.trust.empty`.
-fn check_layout(report: &mut Report, places: &Directories, trusts_logs: bool) {
-    if let Err(error) = check_places(&RealDisk::shared(), places) {
-        return report.bad(code_of(EXIT_UNABLE_TO_ACCESS_DATADIR), &error.to_string());
-    }
+/// Checks that transaction logs have a snapshot. `trusts_logs` is `snapshot.trust.empty`.
+fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: bool) {
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
     let has_logs = list(&places.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
     let has_snapshots =

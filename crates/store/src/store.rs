@@ -665,10 +665,7 @@ fn make_directories(
 
 /// Refuses logs in the snapshot directory and the reverse. They show that dataDir or dataLogDir was
 /// changed, and a start would overlook them.
-///
-/// # Errors
-/// There are such files, or a directory cannot be listed.
-pub fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
     let (snapshots, logs) = (directories.snapshots(), directories.logs());
     if snapshots == logs {
         return Ok(());
