@@ -17,7 +17,8 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
     let is_blocked = services.log_gate.is_held() || services.health.disk_full_since_ms().is_some();
     let bytes = dispatcher.unwritten_bytes.load(Ordering::Relaxed);
-    if bytes <= if is_blocked { MAX_BLOCKED_BYTES } else { MAX_UNWRITTEN_BYTES } {
+    let max_bytes = if is_blocked { MAX_BLOCKED_BYTES } else { MAX_UNWRITTEN_BYTES };
+    if bytes <= max_bytes || services.config.ensemble.is_none() {
         return;
     }
     let must_resign = {
