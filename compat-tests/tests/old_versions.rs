@@ -277,7 +277,7 @@ fn report_follower(name: &str, old: OldRelease) {
     ensemble.wait_for_log(2, &mark, "Health: server 1 runs ZooKeeper 3.4 and cannot follow");
     assert!(health(&ensemble, 2).contains("member-incompatible"));
     assert_eq!(ensemble.mode(0), None);
-    // Without the delay there are hundreds of attempts by now; with it, ten take two minutes.
+    // Without the delay there are hundreds of attempts by now; with it, ten take 45 s.
     let log = ensemble.log_since(2, &mark);
     assert!(log.matches("cannot read transaction").count() <= 10, "{log}");
     ensemble

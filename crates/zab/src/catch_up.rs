@@ -149,7 +149,7 @@ pub(crate) fn fit_to_version(
     let newest_first = shared.history.known(shared.history.last_logged()).rev();
     let mut missing = newest_first.take_while(|(zxid, _)| *zxid > after);
     // Types are not the only obstacle: an earlier transaction may exceed the learner's size limit.
-    let keeps_failing = shared.failing_learners.retry_ms(learner).is_some();
+    let keeps_failing = shared.failing_learners.persistent(learner).is_some();
     match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
         Some((zxid, _)) if *zxid > through || !reader.may_snap => Err(*zxid),
         Some(_) => Ok(Some(SyncPlan::Snap)),

@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 const FAILURE_THRESHOLD: u32 = 3;
 /// The first delay. It doubles with each further failure.
 const MIN_DELAY_MS: u64 = 1_000;
-const MAX_DELAY_MS: u64 = 60_000;
+/// Below the default `initLimit`, after which the learner would give up.
+const MAX_DELAY_MS: u64 = 10_000;
 /// Bounds the table, since a server outside the configuration can claim any server id.
 const MAX_LEARNERS: usize = 1024;
 
@@ -43,6 +44,8 @@ pub struct SyncFailures {
     pub count: u32,
     /// When the last one happened, milliseconds.
     pub last_ms: u64,
+    /// Whether the learner may have been restarted since, and so repaired.
+    pub has_reconnected: bool,
     /// Whether the learner runs ZooKeeper 3.4.
     pub is_3_4: bool,
 }
@@ -52,6 +55,15 @@ impl SyncFailures {
     pub fn retry_ms(&self) -> Option<u64> {
         let doublings = self.count.checked_sub(FAILURE_THRESHOLD)?;
         Some(self.last_ms + (MIN_DELAY_MS << doublings.min(16)).min(MAX_DELAY_MS))
+    }
+
+    /// Returns whether the next catch-up has to wait. It waits only briefly if the leader has no
+    /// quorum, or if the learner may have been repaired.
+    pub(crate) fn delays(&self, now_ms: u64, has_quorum: bool) -> bool {
+        let is_urgent = !has_quorum || self.has_reconnected;
+        self.retry_ms().is_some_and(|retry_ms| {
+            now_ms < if is_urgent { self.last_ms + MIN_DELAY_MS } else { retry_ms }
+        })
     }
 }
 
@@ -66,17 +78,23 @@ impl FailingLearners {
         if has_room && !learner.is_ours {
             let failures = self.0.entry(learner.sid).or_default();
             let count = failures.count.saturating_add(1);
-            *failures = SyncFailures { count, last_ms: now_ms, is_3_4: learner.is_3_4 };
+            let is_3_4 = learner.is_3_4;
+            *failures = SyncFailures { count, last_ms: now_ms, has_reconnected: false, is_3_4 };
         }
+    }
+
+    /// Notes a new election connection. A learner keeps that open while its catch-ups fail.
+    pub fn note_reconnect(&mut self, sid: Sid) {
+        self.0.entry(sid).and_modify(|failures| failures.has_reconnected = true);
     }
 
     pub fn note_success(&mut self, sid: Sid) {
         self.0.remove(&sid);
     }
 
-    /// Returns when the next catch-up of a learner may begin, if its failures are persistent.
-    pub fn retry_ms(&self, learner: &Learner) -> Option<u64> {
-        self.0.get(&learner.sid).filter(|_| !learner.is_ours)?.retry_ms()
+    /// Returns the failures of a learner, if they are persistent.
+    pub fn persistent(&self, learner: &Learner) -> Option<&SyncFailures> {
+        self.0.get(&learner.sid).filter(|it| !learner.is_ours && it.count >= FAILURE_THRESHOLD)
     }
 
     pub fn all(&self) -> &BTreeMap<Sid, SyncFailures> {
@@ -89,11 +107,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_delay_begins_at_the_third_failure_and_doubles_up_to_a_minute() {
-        let retry_ms = |count| SyncFailures { count, last_ms: 5, is_3_4: false }.retry_ms();
+    fn the_delay_begins_at_the_third_failure_and_doubles_up_to_a_limit() {
+        let retry_ms = |count| SyncFailures { count, last_ms: 5, ..Default::default() }.retry_ms();
         assert_eq!(
             [1, 2, 3, 4, 9, u32::MAX].map(retry_ms),
-            [None, None, Some(1_005), Some(2_005), Some(60_005), Some(60_005)]
+            [None, None, Some(1_005), Some(2_005), Some(10_005), Some(10_005)]
+        );
+    }
+
+    #[test]
+    fn a_learner_that_is_needed_or_restarted_waits_one_second() {
+        let failures = SyncFailures { count: 9, ..Default::default() };
+        let restarted = SyncFailures { has_reconnected: true, ..failures };
+        let end_ms = |it: SyncFailures, has_quorum| (0..).find(|ms| !it.delays(*ms, has_quorum));
+        assert_eq!(
+            [end_ms(failures, true), end_ms(failures, false), end_ms(restarted, true)],
+            [Some(10_000), Some(1_000), Some(1_000)]
         );
     }
 }

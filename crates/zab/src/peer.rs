@@ -245,6 +245,9 @@ impl Peer {
 
     /// Takes in what concerns the election, whatever the role.
     fn handle_for_election(&mut self, now_ms: u64, input: Input) {
+        if let Input::ElectionLink { peer, is_up: true } = input {
+            self.shared.failing_learners.note_reconnect(peer);
+        }
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
                 if let Some(doubt) = Doubt::decode(&message) {

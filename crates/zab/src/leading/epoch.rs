@@ -257,8 +257,9 @@ impl Leading {
             return;
         }
         while let Some(at) = self.learners.iter().position(|learner| {
+            let failures = shared.failing_learners.persistent(learner);
             learner.stage == Stage::Promised
-                && shared.failing_learners.retry_ms(learner).is_none_or(|at_ms| now_ms >= at_ms)
+                && failures.is_none_or(|it| !it.delays(now_ms, self.is_established()))
         }) {
             self.catch_up(now_ms, shared, at);
         }
