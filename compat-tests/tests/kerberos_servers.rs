@@ -156,8 +156,20 @@ fn key_versions(site: &Site) {
     assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
     server.wait_for_log("with the newest key: ");
     server.wait_for_log("the keytab lacks the key that the KDC has used");
-    fs::rename(site.kdc.file("new.keytab"), site.kdc.file("zookeeper.keytab")).unwrap();
-    assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+    // It is appended under the number of the old one, with the key of another service.
+    site.kdc.add_principal("other/localhost", "new.keytab");
+    let [old, new] = ["zookeeper.keytab", "new.keytab"].map(|it| fs::read(site.kdc.file(it)));
+    fs::write(site.kdc.file("zookeeper.keytab"), [&old.unwrap(), &new.unwrap()[2..]].concat())
+        .unwrap();
+    for version in [3, 1] {
+        site.renumber("zookeeper.keytab", version);
+        assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+    }
+    let mut for_other = site.cli(server.port, &site.alice());
+    for_other.env("CLIENT_JVMFLAGS", "-Dzookeeper.sasl.client.username=other");
+    let outcome = run(for_other, &server.directory, "");
+    assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
+    server.wait_for_log("other/localhost");
 }
 
 fn quorum(site: &Site) {

@@ -69,6 +69,19 @@ impl Owned {
         let handle = library.open()?.import(name, kind)?;
         Ok(Self::new(library, handle, Kind::Name))
     }
+
+    /// Returns the text of a name.
+    fn display(&self) -> Result<String, Refusal> {
+        let library = self.library.open()?;
+        let (mut minor, mut name) = (0, Buffer::empty());
+        // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
+        let major =
+            unsafe { (library.gss_display_name)(&mut minor, self.handle, &mut name, null_mut()) };
+        let name = library.take(name);
+        library.check(major, minor)?;
+        String::from_utf8(name)
+            .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
+    }
 }
 
 fn text(text: &str) -> Result<CString, KerberosError> {
@@ -76,8 +89,14 @@ fn text(text: &str) -> Result<CString, KerberosError> {
 }
 
 /// Lets others log in with the keys of a keytab. Threads share it.
-pub struct Acceptor {
+pub struct Acceptor(Arc<Keys>);
+
+struct Keys {
     credential: Arc<Owned>,
+    /// A credential without a name, for which the library tries every key in the keytab.
+    any_key: Arc<Owned>,
+    /// With its realm.
+    principal: String,
     clock_skew_s: u32,
 }
 
@@ -93,19 +112,22 @@ impl Acceptor {
             .ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
         let keytab = text(file)?;
         let name = Owned::name(library, principal, &PRINCIPAL)?;
-        let credential = library.open().and_then(|calls| calls.acquire_keys(name.handle, &keytab));
-        let credential = credential
-            .map_err(|cause| CallError::Keytab { file: file.to_owned(), cause: Box::new(cause) })?;
-        let credential = Arc::new(Owned::new(library, credential, Kind::Credential));
-        Ok(Self { credential, clock_skew_s: settings::clock_skew_s() })
+        let acquire = |name| {
+            (library.open().and_then(|calls| calls.acquire_keys(name, &keytab)))
+                .map(|handle| Arc::new(Owned::new(library, handle, Kind::Credential)))
+                .map_err(|cause| CallError::Keytab { file: file.to_owned(), cause: cause.into() })
+        };
+        Ok(Self(Arc::new(Keys {
+            credential: acquire(name.handle)?,
+            any_key: acquire(null_mut())?,
+            principal: full_name(library, principal)?,
+            clock_skew_s: settings::clock_skew_s(),
+        })))
     }
 
     /// A context for one login, to be given to `GssAcceptor`. It never waits for the network.
     pub fn context(&self) -> Box<dyn GssContext> {
-        Context::boxed(
-            Arc::clone(&self.credential),
-            Side::Acceptor { clock_skew_s: self.clock_skew_s },
-        )
+        Context::boxed(Arc::clone(&self.0.credential), Side::Acceptor(Arc::clone(&self.0)))
     }
 }
 
@@ -248,9 +270,7 @@ impl Source {
 }
 
 enum Side {
-    Acceptor {
-        clock_skew_s: u32,
-    },
+    Acceptor(Arc<Keys>),
     Initiator {
         /// The service that we log in to.
         target: Owned,
@@ -277,7 +297,7 @@ impl Context {
         self.context = Owned::new(self.credential.library, null_mut(), Kind::Context);
     }
 
-    fn accept(&mut self, token: &[u8], clock_skew_s: u32) -> Result<GssStep, Refusal> {
+    fn accept(&mut self, token: &[u8], keys: &Keys) -> Result<GssStep, Refusal> {
         let parsed = InitialToken::parse(token);
         let step = match self.advance(token) {
             // Keytabs that are made from a password, as for Active Directory, often have the right
@@ -294,18 +314,58 @@ impl Context {
                         Refusal::Kerberos(format!("{text}; with the newest key: {second}"))
                     }
                     other => other,
-                })?
+                })
             }
-            step => step?,
+            step => step,
         };
+        let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
         if step.is_open {
             // Only validated tokens are recorded, so strangers cannot fill the cache.
             let parsed = parsed.ok_or(Refusal::Malformed("it is not an AP-REQ in DER form"));
             parsed
-                .and_then(|it| replay::record(it.fingerprint, &self.initiator()?, clock_skew_s))
+                .and_then(|it| {
+                    replay::record(it.fingerprint, &self.initiator()?, keys.clock_skew_s)
+                })
                 .inspect_err(|_| self.reset())?;
         }
         Ok(step)
+    }
+
+    /// Of several keys with one version number, the library takes the first and Java the last.
+    /// `ktutil` leaves such a keytab after a password change.
+    fn accept_with_any_key(&mut self, token: &[u8], keys: &Keys) -> Option<GssStep> {
+        self.reset();
+        let own = std::mem::replace(&mut self.credential, Arc::clone(&keys.any_key));
+        let step = self.advance(token).ok();
+        self.credential = own;
+        // The keytab may also have the keys of other services.
+        let step = step.filter(|_| self.target().is_ok_and(|target| target == keys.principal));
+        if step.is_none() {
+            self.reset();
+        }
+        step
+    }
+
+    /// Returns the principal whose key has decrypted the ticket.
+    fn target(&self) -> Result<String, Refusal> {
+        let mut target = Owned::new(self.credential.library, null_mut(), Kind::Name);
+        let (library, mut minor) = (self.calls()?, 0);
+        // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
+        let major = unsafe {
+            (library.gss_inquire_context)(
+                &mut minor,
+                self.open()?,
+                null_mut(),
+                &mut target.handle,
+                null_mut(),
+                null_mut(),
+                null_mut(),
+                null_mut(),
+                null_mut(),
+            )
+        };
+        library.check(major, minor)?;
+        target.display()
     }
 
     fn initiate(&mut self, token: &[u8], spare: Option<Owned>) -> Result<GssStep, Refusal> {
@@ -391,7 +451,10 @@ impl Context {
 impl GssContext for Context {
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         match &mut self.side {
-            &mut Side::Acceptor { clock_skew_s } => self.accept(token, clock_skew_s),
+            Side::Acceptor(keys) => {
+                let keys = Arc::clone(keys);
+                self.accept(token, &keys)
+            }
             Side::Initiator { spare, .. } => {
                 let spare = spare.take();
                 self.initiate(token, spare)
@@ -440,16 +503,7 @@ impl GssContext for Context {
 
     fn initiator(&mut self) -> Result<String, Refusal> {
         let peer = self.peer.as_ref().filter(|peer| !peer.handle.is_null());
-        let peer = peer.ok_or_else(|| Refusal::Kerberos("there is no peer".to_owned()))?;
-        let library = self.calls()?;
-        let (mut minor, mut name) = (0, Buffer::empty());
-        // SAFETY: as above.
-        let major =
-            unsafe { (library.gss_display_name)(&mut minor, peer.handle, &mut name, null_mut()) };
-        let name = library.take(name);
-        library.check(major, minor)?;
-        String::from_utf8(name)
-            .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
+        peer.ok_or_else(|| Refusal::Kerberos("there is no peer".to_owned()))?.display()
     }
 }
 

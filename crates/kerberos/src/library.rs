@@ -107,6 +107,7 @@ functions! {
     gss_release_name: unsafe extern "C" fn(*mut Status, *mut Handle) -> Status,
     gss_init_sec_context: unsafe extern "C" fn(*mut Status, Handle, *mut Handle, Handle, *const Oid, u32, u32, *mut c_void, *const Buffer, *mut *const Oid, *mut Buffer, *mut u32, *mut u32) -> Status,
     gss_accept_sec_context: unsafe extern "C" fn(*mut Status, *mut Handle, Handle, *const Buffer, *mut c_void, *mut Handle, *mut *const Oid, *mut Buffer, *mut u32, *mut u32, *mut Handle) -> Status,
+    gss_inquire_context: unsafe extern "C" fn(*mut Status, Handle, *mut Handle, *mut Handle, *mut u32, *mut *const Oid, *mut u32, *mut c_int, *mut c_int) -> Status,
     gss_delete_sec_context: unsafe extern "C" fn(*mut Status, *mut Handle, *mut Buffer) -> Status,
     gss_wrap: unsafe extern "C" fn(*mut Status, Handle, c_int, u32, *const Buffer, *mut c_int, *mut Buffer) -> Status,
     gss_unwrap: unsafe extern "C" fn(*mut Status, Handle, *const Buffer, *mut Buffer, *mut c_int, *mut u32) -> Status,
