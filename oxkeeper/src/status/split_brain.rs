@@ -15,6 +15,8 @@ use std::net::IpAddr;
 pub enum Conflict {
     /// `lister` has the standalone `server` as a member.
     Standalone { lister: String, server: String },
+    /// `server` is standalone on a member's files, and `other` does not tell whether it is its.
+    MemberFiles { other: String, server: String },
     /// `lister` has `server` as a member. `leaders` are the ids of their leaders, as far as known.
     Leaders { lister: String, server: String, leaders: [BTreeSet<i64>; 2] },
 }
@@ -24,6 +26,9 @@ impl fmt::Display for Conflict {
         match self {
             Self::Standalone { lister, server } => {
                 write!(formatter, "{server} runs standalone, but {lister} lists it as a member")?;
+            }
+            Self::MemberFiles { other, server } => {
+                write!(formatter, "{server} runs standalone on a member's files, beside {other}")?;
             }
             Self::Leaders { lister, server, leaders: [first, second] } => {
                 write!(
@@ -46,6 +51,7 @@ pub fn is_suspected(views: &[View]) -> bool {
     let count = |role: Role| views.iter().filter(|view| view.role == role).count();
     let leaders: BTreeSet<i64> = views.iter().filter_map(told_leader).collect();
     (1..views.len()).contains(&count(Role::Standalone))
+        || views.iter().filter(|view| view.has_member_files).count() > 1
         || count(Role::Leader) > 1
         || leaders.len() > 1
 }
@@ -67,7 +73,21 @@ pub fn conflicts(views: &[View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<C
             }
         }
     }
+    if found.is_empty() {
+        found.extend(views.iter().filter_map(|server| unlisted_conflict(views, server)));
+    }
     found
+}
+
+/// ZooKeeper 3.4 and standalone servers list no members, so the data directory has to decide.
+fn unlisted_conflict(views: &[View], server: &View) -> Option<Conflict> {
+    let other = views.iter().find(|other| {
+        server.has_member_files
+            && other.name() != server.name()
+            && other.members.is_empty()
+            && (other.role != Role::Standalone || other.has_member_files)
+    })?;
+    Some(Conflict::MemberFiles { other: other.name(), server: server.name() })
 }
 
 fn is_same_split(a: &Conflict, b: &Conflict) -> bool {
@@ -136,14 +156,13 @@ impl<'a> Servers<'a> {
     }
 
     fn is_line_of(&self, lister: &View, id: i64, line: &Listed, server: &View) -> bool {
-        if server.id.is_some_and(|own| own != id) {
-            return false;
-        }
         let is_on_host = self.is_on_host(lister, line, server);
         let has_port = line.client.as_ref().map(|(_, port)| *port == server.port);
         if !server.members.is_empty() {
-            // Ensembles that share machines differ in their quorum ports.
-            let own = server.members.get(&id).filter(|own| own.quorum_port == line.quorum_port);
+            // Ensembles that share machines differ in their quorum ports. With a wrong
+            // configuration, the server may have another id than the line.
+            let own = server.members.get(&server.id.unwrap_or(id));
+            let own = own.filter(|own| own.quorum_port == line.quorum_port);
             let Some(own) = own else { return false };
             return match server.id {
                 // Clients may reach it over another network than the members do.
@@ -151,7 +170,9 @@ impl<'a> Servers<'a> {
                 None => is_on_host && has_port != Some(false),
             };
         }
-        is_on_host && has_port.unwrap_or_else(|| self.is_likely_at(lister, id, line, server))
+        is_on_host
+            && server.id.is_none_or(|own| own == id)
+            && has_port.unwrap_or_else(|| self.is_likely_at(lister, id, line, server))
     }
 
     /// Guesses whether a server on the host of a line without a client port is that member.
@@ -167,7 +188,8 @@ impl<'a> Servers<'a> {
         let is_elsewhere = line.is_up
             || (self.views.iter().filter(|view| view.role != Role::Standalone))
                 .any(|member| self.is_line_of(lister, id, line, member));
-        !is_elsewhere && (has_usual_port || (!is_alone && server.was_member))
+        let was_member = server.has_epoch || server.has_member_files;
+        !is_elsewhere && (has_usual_port || (!is_alone && was_member))
     }
 
     /// Whether a line of `lister` names the machine on which `server` was asked.
@@ -218,11 +240,16 @@ mod tests {
         };
         let (host, port) = crate::words::address(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();
-        View { host, port, role, was_member: role != Standalone, id, members }
+        let has_epoch = role != Standalone;
+        View { host, port, role, has_epoch, has_member_files: false, id, members }
     }
 
     fn alone(address: &str) -> View {
         view(address, Standalone, None, "")
+    }
+
+    fn former_member(address: &str) -> View {
+        View { has_member_files: true, ..alone(address) }
     }
 
     /// Hosts of one letter have an address, and other names none.
@@ -247,7 +274,7 @@ mod tests {
             vec![view("a:2181", Leader, Some(1), with_ports), alone("a:2183")],
             vec![
                 view("a", Leader, Some(1), ONE_MACHINE),
-                View { was_member: true, ..alone("a:2183") },
+                View { has_epoch: true, ..alone("a:2183") },
             ],
             vec![view("a", Leader, Some(1), THREE), view("c", Leader, Some(3), THREE)],
             vec![
@@ -263,10 +290,14 @@ mod tests {
                 view("a:2183", Leader, None, "3=a:2890 4=a:2891"),
             ],
             vec![view("a", Learner(Some(2)), Some(1), THREE), view("c", Leader, None, "")],
+            vec![view("a", Leader, Some(1), ""), former_member("c")],
+            // A configuration with other ids.
+            vec![view("a", Leader, Some(1), THREE), view("c", Leader, Some(7), "7=c:2888")],
         ];
         for views in splits {
             assert_eq!(count(&views), 1, "{views:#?}");
         }
+        assert_eq!(count(&["a", "b", "c"].map(former_member)), 3);
     }
 
     #[test]
@@ -277,6 +308,8 @@ mod tests {
         in_contact.members.values_mut().for_each(|line| line.is_up = true);
         let harmless = [
             vec![alone("a"), alone("b")],
+            vec![alone("a"), former_member("b")],
+            vec![view("a", Leader, Some(1), THREE), former_member("d")],
             vec![view("a", Learner(Some(3)), Some(1), THREE), view("c", Leader, None, "")],
             // One server twice, as through a load balancer.
             vec![view("a", Leader, Some(1), THREE), view("v", Leader, Some(1), THREE)],

@@ -38,8 +38,10 @@ pub struct View {
     pub host: String,
     pub port: u16,
     pub role: Role,
-    /// Whether its data seem to be a member's: it says so, or its zxid has an epoch.
-    pub was_member: bool,
+    /// Whether its zxid has an epoch, as on a member's data or on a restored copy of them.
+    pub has_epoch: bool,
+    /// Whether it reports that it runs standalone on a member's data directory.
+    pub has_member_files: bool,
     /// Its server id, if it tells it.
     pub id: Option<i64>,
     /// Its members by id; empty if it does not tell them.
@@ -68,8 +70,8 @@ impl View {
             host: host.to_owned(),
             port,
             role,
-            was_member: zxid.is_some_and(|zxid| zxid >> 32 > 0)
-                || findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
+            has_epoch: zxid.is_some_and(|zxid| zxid >> 32 > 0),
+            has_member_files: findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
             id: listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64()),
             members: listed().filter_map(listed_in_health).collect(),
         })
