@@ -521,10 +521,11 @@ fn protection_that_is_not_in_force_is_a_finding() {
     fs::write(&flags, "# -Dzookeeper.admin.forceHttps=true\n-Dzookeeper.audit.enable=true\n")
         .expect("a file");
     for (options, option) in [
-        (variable("JDK_JAVA_OPTIONS", &format!("@{}", flags.display())), Some("audit.enable")),
+        (variable("JAVA_OPTS", &format!("@{}", flags.display())), Some("audit.enable")),
+        (variable("JDK_JAVA_OPTIONS", &format!("@{}", flags.display())), None),
         (variable("JVMFLAGS", &format!("@{}", flags.display())), None),
         (
-            variable("JAVA_TOOL_OPTIONS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"),
+            variable("JVM_OPTS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true"),
             Some("sessionRequireClientSASLAuth"),
         ),
         (

@@ -29,6 +29,10 @@ pub const FILE_OF_PACKAGES: &str = "environment";
 
 /// The origin of definitions that are arguments.
 const COMMAND_LINE: &str = "command line";
+/// The variable whose definitions a JVM puts after those of its command line.
+const OVERRIDING_VARIABLE: &str = "_JAVA_OPTIONS";
+/// A property that `zkServer.sh` always defines, both ours and ZooKeeper's.
+const SCRIPT_PROPERTY: &str = "zookeeper.log.file";
 const SERVER_CLASSES: [&str; 2] = [
     "org.apache.zookeeper.server.quorum.QuorumPeerMain",
     "org.apache.zookeeper.server.ZooKeeperServerMain",
@@ -61,9 +65,16 @@ pub struct Request {
 }
 
 impl Request {
-    /// Reads the definitions in both variables, without a source.
+    /// Reads the definitions in the environment, without a source.
     fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let mut request = Self { wishes: wishes::of_environment(&variable), ..Self::default() };
+        // Every JVM reads these, so they may also hold properties for other programs.
+        for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", OVERRIDING_VARIABLE] {
+            let words = split_words(&variable(name).unwrap_or_default());
+            let words = jvm::expand_files(words.clone()).unwrap_or(words);
+            let definitions = words.iter().filter_map(|word| definition(word, name));
+            definitions.filter(|it| has_effect(&it.key)).for_each(|it| request.add(it));
+        }
         // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last of equal -D words counts.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             let words = split_words(&variable(name).unwrap_or_default());
@@ -83,7 +94,7 @@ impl Request {
         let mut flags = flags.iter();
         while let Some(flag) = flags.next() {
             if let Some(definition) = definition(flag, origin) {
-                self.definitions.push(definition);
+                self.add(definition);
             } else if jvm::takes_value(flag) {
                 flags.next();
             } else if is_unreplaced(flag) {
@@ -103,7 +114,7 @@ impl Request {
         }
     }
 
-    /// Returns the request of a server that is started with this zoo.cfg and both variables.
+    /// Returns the request of a server that is started with this zoo.cfg and this environment.
     #[must_use]
     pub fn of_file(file: &Path, variable: impl Fn(&str) -> Option<String>) -> Self {
         Self { source: Source::File(file.to_owned()), ..Self::of_variables(variable) }
@@ -111,7 +122,12 @@ impl Request {
 
     /// Adds a `-D` word of the command line.
     pub fn define(&mut self, word: &str) {
-        self.definitions.extend(definition(word, COMMAND_LINE));
+        definition(word, COMMAND_LINE).into_iter().for_each(|it| self.add(it));
+    }
+
+    fn add(&mut self, definition: Definition) {
+        self.definitions.push(definition);
+        self.definitions.sort_by_key(|it| it.origin == OVERRIDING_VARIABLE);
     }
 
     /// Returns the protection that the files of the scripts ask for in properties which this
@@ -186,6 +202,10 @@ impl Request {
                 () if text.contains('\u{a0}') => {
                     "there is a no-break space in it, which separates no words: type it anew"
                 }
+                // The script has read the file, so the definition was conditional or unused.
+                () if *name != FILE_OF_PACKAGES && self.definition(SCRIPT_PROPERTY).is_some() => {
+                    return None;
+                }
                 () => {
                     "start with zkServer.sh or the package's service, which read that file, or \
                      give the words in SERVER_JVMFLAGS"
@@ -254,7 +274,7 @@ impl std::fmt::Debug for Definition {
     }
 }
 
-/// Reads the arguments, without the program's name, and both variables.
+/// Reads the arguments, without the program's name, and the environment.
 ///
 /// # Errors
 /// Exit code 2 for an unknown option or more than four words, as in Java. Java also refuses an
@@ -438,6 +458,34 @@ mod tests {
             Invocation::Serve(request) => Ok(request),
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn the_variables_of_a_jvm_count_in_its_order() {
+        let value = |arguments: &[&str], variables: &[&str]| {
+            let flags = |name: &str| format!("-Xmx1g -Dhttp.proxyHost=x -Djute.maxbuffer={name}");
+            let variable = |name: &str| variables.contains(&name).then(|| flags(name));
+            let parsed = parse(arguments.iter().map(|it| (*it).to_owned()), variable).unwrap();
+            let Invocation::Serve(request) = parsed else { panic!("{parsed:?}") };
+            assert_eq!((request.definition("http.proxyHost"), &request.notices), (None, &vec![]));
+            request.definition("jute.maxbuffer").unwrap().to_owned()
+        };
+        let all = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
+        assert_eq!(value(&[], &all[..1]), all[0]);
+        assert_eq!(value(&[], &all[..2]), all[1]);
+        assert_eq!(value(&["-Djute.maxbuffer=1"], &all[..2]), "1");
+        assert_eq!(value(&["-Djute.maxbuffer=1"], &all), all[2]);
+    }
+
+    #[test]
+    fn a_file_that_the_script_has_read_lacks_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
+        fs::write(directory.path().join("java.env"), script).unwrap();
+        let mut request = Request::of_file(&directory.path().join("zoo.cfg"), |_| None);
+        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS).len(), 1);
+        request.define("-Dzookeeper.log.file=zookeeper.log");
+        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS), []);
     }
 
     #[test]

@@ -36,6 +36,7 @@ value wins.
 
 A property is given as `-Dname=value`, on the command line or in the environment variables
 `SERVER_JVMFLAGS` and `JVMFLAGS`. Both may name `@file` argument files. Other JVM flags are ignored.
+As in Java, `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` supply defaults, and `_JAVA_OPTIONS` overrides.
 
 | Column *Where* | The option is set |
 |---|---|
