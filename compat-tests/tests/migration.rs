@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
 
-const PREFLIGHT: &str = r#"(set -a; . "$NEW/bin/zkEnv.sh"; oxkeeper preflight "$ZOOCFG")"#;
+const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
 
 fn try_an_observer(site: &Site) {
     let directory = TemporaryDirectory::new();

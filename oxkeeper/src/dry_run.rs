@@ -1,6 +1,8 @@
-//! `oxkeeper --preflight ARGUMENTS`: runs the offline checks of [`crate::preflight`] on the command
-//! line of a server. `zkServer.sh preflight` passes exactly the arguments of its start, so both
-//! reject the same flags and read the same argument files.
+//! `oxkeeper --preflight [--members] ARGUMENTS`: runs the checks of [`crate::preflight`] on the
+//! command line of a server, offline unless `--members` is given.
+//!
+//! `zkServer.sh preflight` passes exactly the arguments of its start, so both reject the same flags
+//! and read the same argument files.
 
 use oxkeeper_config::args::{self, Invocation, Request, Source};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure};
@@ -13,6 +15,8 @@ pub const FLAG: &str = "--preflight";
 /// # Errors
 /// The arguments name no zoo.cfg, or a data file cannot be read.
 pub fn run(arguments: &[String]) -> Result<u8, Failure> {
+    let asks_members = arguments.first().is_some_and(|first| first == "--members");
+    let arguments = &arguments[usize::from(asks_members)..];
     // The checks read the environment themselves.
     match args::parse(arguments.iter().cloned(), |_| None) {
         Ok(Invocation::Serve(Request {
@@ -23,7 +27,7 @@ pub fn run(arguments: &[String]) -> Result<u8, Failure> {
             }
             let definitions: Vec<String> =
                 definitions.iter().map(|one| format!("{}={}", one.key, one.value)).collect();
-            crate::preflight::run(&file, &definitions, false)
+            crate::preflight::run(&file, &definitions, asks_members)
         }
         Ok(_) => Err(Failure::usage(format!("{FLAG} needs a command line with a zoo.cfg"))),
         Err(error) => {

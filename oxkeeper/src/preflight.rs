@@ -12,6 +12,7 @@ use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
 use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
+use oxkeeper_proto::Zxid;
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
 use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
@@ -129,13 +130,15 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     for name in ["logback.xml", "log4j.properties"] {
         let file = file.with_file_name(name);
-        let appenders = fs::read(&file)
+        let mut appenders = fs::read(&file)
             .map(|text| own_appenders(&String::from_utf8_lossy(&text)))
             .unwrap_or_default();
+        // zkServer.sh passes this one on.
+        appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
         if !appenders.is_empty() {
             report.odd(&format!(
                 "{} sends the log to {}, but is not read here: with \
-                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to zookeeper.log in ZOO_LOG_DIR",
+                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to a rolling file in ZOO_LOG_DIR",
                 file.display(),
                 appenders.join(", ")
             ));
@@ -320,12 +323,18 @@ fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: 
 }
 
 fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure> {
-    check_snapshots(report, places)?;
+    let base = check_snapshots(report, places)?;
     let logs = places.logs();
-    for entry in RealDisk.list(&logs).unwrap_or_default() {
+    let entries = RealDisk.list(&logs).unwrap_or_default();
+    let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
+    let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
+    for entry in entries {
         if names::is_plain_log(&entry.name) {
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
+                (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
+                    report.odd(&format!("{}: {problem}; a start does not need it", entry.name))
+                }
                 (Some(problem), _) => {
                     report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
                 }
@@ -339,8 +348,8 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
     Ok(())
 }
 
-/// Checks the newest complete snapshot, which a start would load.
-fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Failure> {
+/// Checks the newest complete snapshot, which a start would load, and returns its zxid.
+fn check_snapshots(report: &mut Report, places: &Directories) -> Result<Option<Zxid>, Failure> {
     let directory = places.snapshots();
     let mut found: Vec<_> = RealDisk
         .list(&directory)
@@ -351,7 +360,7 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Fail
         .collect();
     found.sort();
     let count = found.len();
-    for (_, name) in found.into_iter().rev() {
+    for (zxid, name) in found.into_iter().rev() {
         let verdict = snapshot::verify(&directory.join(&name))?;
         match verdict.problem {
             Some(problem) => report.odd(&format!("{name} cannot be used: {problem}")),
@@ -360,14 +369,14 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Fail
                     "{name}: {} nodes, {} sessions",
                     verdict.nodes, verdict.sessions
                 ));
-                return Ok(());
+                return Ok(Some(zxid));
             }
         }
     }
     if count > 0 {
         report.bad(EXIT_UNEXPECTED_ERROR, "no snapshot can be used: restore one from a backup");
     }
-    Ok(())
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -52,6 +52,12 @@ else
   flags=($JVMFLAGS)
 fi
 
+members_option=()
+if [ "$1" = preflight ] && [ "$2" = --members ]; then
+  members_option=("$2")
+  set -- "$1" "${@:3}"
+fi
+
 # A bare name lies in the configuration directory, a path is taken as it is.
 if [ -n "$2" ]; then
   ZOOCFG="$ZOOCFGDIR/$2"
@@ -253,7 +259,15 @@ case $1 in
     esac
     ;;
   preflight)
-    exec "$OXKEEPER" --preflight "${server[@]:1}"
+    code=0
+    if [ -z "$OXKEEPER_IN_UNIT" ] && { [ ! -w "$ZOO_LOG_DIR" ] || { [ -e "$_ZOO_DAEMON_OUT" ] && [ ! -w "$_ZOO_DAEMON_OUT" ]; }; }; then
+      # start-foreground does not need the file, but a migration uses start.
+      level="warning"
+      [ "${#members_option[@]}" = 0 ] || level="PROBLEM" code=1
+      echo "$level  zkServer.sh start cannot write $_ZOO_DAEMON_OUT: set ZOO_LOG_DIR to a directory of this user"
+    fi
+    export CLIENT_JVMFLAGS
+    "$OXKEEPER" --preflight "${members_option[@]}" "${server[@]:1}" && exit "$code"
     ;;
   status)
     echo "$clientPortReport"

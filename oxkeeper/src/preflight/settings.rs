@@ -106,7 +106,17 @@ fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
              Unimplemented for create2 under an Oxkeeper leader: name the version that runs"
         )
     });
-    changed.chain(ignored).chain(too_strict).collect()
+    let is_unheard = release < Release(3, 5, 0)
+        && config.ensemble.as_ref().is_some_and(|it| {
+            it.is_observer && it.config.quorum().voters().iter().any(|voter| *voter > it.my_id)
+        });
+    let unheard = is_unheard.then(|| {
+        format!(
+            "choose a higher server ID: ZooKeeper {release} ignores an observer that it does not \
+             list if the observer's ID is lower than its own"
+        )
+    });
+    changed.chain(ignored).chain(too_strict).chain(unheard).collect()
 }
 
 /// Returns the active options that all members must support, each with its first release.
@@ -194,6 +204,15 @@ mod tests {
             load("admin.enableServer=false\n4lw.commands.whitelist=*\noxkeeper.compatibleWith=3.4");
         let counts = [Release(3, 4, 14), Release(3, 5, 10)].map(|it| warnings(&config, it).len());
         assert_eq!(counts, [0, 1]);
+    }
+
+    #[test]
+    fn an_observer_beside_3_4_needs_the_highest_id() {
+        let config = load(
+            "admin.enableServer=false\n4lw.commands.whitelist=*\nserver.1=a:2888:3888:observer",
+        );
+        assert_eq!(heading(&warnings(&config, Release(3, 4, 14))[0]), "choose a higher server ID");
+        assert_eq!(warnings(&config, Release(3, 5, 10)), [""; 0]);
     }
 
     #[test]
