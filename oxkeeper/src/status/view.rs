@@ -39,8 +39,10 @@ pub struct View {
     pub host: String,
     pub port: u16,
     pub role: Role,
-    /// Whether its data seem to be a member's: it says so, or its zxid has an epoch.
-    pub was_member: bool,
+    /// Whether its zxid has an epoch, as on a member's data or on a restored copy of them.
+    pub has_epoch: bool,
+    /// Whether it reports that it runs standalone on a member's data directory.
+    pub has_member_files: bool,
     /// Its server id, if it tells it.
     pub id: Option<i64>,
     /// Its members by id; empty if it does not tell them.
@@ -67,8 +69,8 @@ impl View {
             host: host.to_owned(),
             port,
             role,
-            was_member: Srvr(srvr).zxid().is_some_and(|zxid| zxid.epoch() > 0)
-                || findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
+            has_epoch: Srvr(srvr).zxid().is_some_and(|zxid| zxid.epoch() > 0),
+            has_member_files: findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
             id,
             members,
         })
