@@ -20,7 +20,6 @@ pub mod txn_text;
 pub mod txnlog;
 
 use oxkeeper_java_text::system_text;
-use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -30,7 +29,8 @@ pub const EXIT_UNEXPECTED_ERROR: u8 = 1;
 pub const EXIT_INVALID_INVOCATION: u8 = 2;
 
 /// An error that ends a tool.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     /// Exit code of the process.
     pub exit_code: u8,
@@ -55,14 +55,6 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Failure {}
-
 /// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code
 /// is 0.
 impl From<io::Error> for Failure {
@@ -73,6 +65,9 @@ impl From<io::Error> for Failure {
         Self::unexpected(format!("the output cannot be written: {}", system_text(&error)))
     }
 }
+
+/// Receives the number of bytes that long work has just read or copied.
+pub type OnBytes<'a> = &'a dyn Fn(u64);
 
 /// Formats times as Java does, in the user's time zone.
 pub trait Calendar {
