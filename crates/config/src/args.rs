@@ -451,9 +451,12 @@ mod tests {
     use super::*;
 
     fn serve(arguments: &[&str], server_flags: &str, flags: &str) -> Result<Request, ConfigError> {
-        let parsed = parse(arguments.iter().map(|&argument| argument.to_owned()), |name| {
-            Some(if name == "JVMFLAGS" { flags } else { server_flags }.to_owned())
-        });
+        let parsed =
+            parse(arguments.iter().map(|&argument| argument.to_owned()), |name| match name {
+                "JVMFLAGS" => Some(flags.to_owned()),
+                "SERVER_JVMFLAGS" => Some(server_flags.to_owned()),
+                _ => None,
+            });
         match parsed? {
             Invocation::Serve(request) => Ok(request),
             other => panic!("{other:?}"),
