@@ -71,6 +71,8 @@ mount --make-rprivate /
 mount --bind "$1" "$1"
 cd "$1"
 mount -t proc proc proc
+# Or systemd-sysctl would change the settings of this machine.
+mount -o bind,ro proc/sys proc/sys
 mount -t tmpfs -o mode=755 tmpfs dev
 for name in null zero full random urandom tty; do touch dev/$name; mount --bind /dev/$name dev/$name; done
 mkdir dev/shm
