@@ -121,21 +121,26 @@ fi
 ZOO_LOG_FILE="${ZOO_LOG_FILE:-zookeeper-$USER-server-$HOSTNAME.log}"
 _ZOO_DAEMON_OUT="$ZOO_LOG_DIR/zookeeper-$USER-server-$HOSTNAME.out"
 
-# Whether the root logger in ZooKeeper's logging configuration has the appender ROLLINGFILE.
-has_rolling_file() {
-  local text="" comment='^(.*)<!--(.*)$' root='<root.*<appender-ref[^>]*ROLLINGFILE.*</root>'
+# Prints the level of the root logger in ZooKeeper's logging configuration. Fails unless it has the appender ROLLINGFILE.
+rolling_file_level() {
+  local level='(TRACE|DEBUG|INFO|WARN|ERROR)' text="" comment='^(.*)<!--(.*)$' root='<root.*<appender-ref[^>]*ROLLINGFILE.*</root>'
   [ ! -r "$ZOOCFGDIR/logback.xml" ] || text="$(<"$ZOOCFGDIR/logback.xml")"
   while [[ $text =~ $comment ]]; do
     text="${BASH_REMATCH[1]}${BASH_REMATCH[2]#*-->}"
   done
-  [[ $text =~ $root ]] ||
-    grep -q -s -E '^[[:space:]]*(log4j\.rootLogger|zookeeper\.root\.logger)[[:space:]]*=.*ROLLINGFILE' "$ZOOCFGDIR/log4j.properties"
+  if [[ $text =~ $root ]]; then
+    text="${BASH_REMATCH[0]}"
+  else
+    text="$(grep -s -E '^[[:space:]]*(log4j\.rootLogger|zookeeper\.root\.logger)[[:space:]]*=.*ROLLINGFILE' "$ZOOCFGDIR/log4j.properties")" ||
+      return 1
+  fi
+  [[ ${text^^} =~ $level ]] && echo "${BASH_REMATCH[1]}" || echo INFO
 }
 
 # Level and appenders, as Debian's service and the scripts up to 3.7 take them.
 root_logger="$ZOO_LOG4J_PROP"
-if [ -z "$root_logger" ] && has_rolling_file; then
-  root_logger=INFO,ROLLINGFILE
+if [ -z "$root_logger" ] && root_logger="$(rolling_file_level)"; then
+  root_logger+=,ROLLINGFILE
 fi
 # In the foreground, a terminal or systemd's journal reads the console. In the background it is the .out file, which nothing
 # rotates; the reason for a failed start goes there in any case.
