@@ -208,8 +208,9 @@ if [ "$#" -gt 1 ] && [ "$1" = "--config" ]; then
   shift 2
 fi
 # Unless the caller names a configuration, `zkServer.sh preflight` is about the service, and has to run inside its unit.
-if [ "${0##*/} $*" = "zkServer.sh preflight" ] && [ -z "$given_directory$given_file$OXKEEPER_IN_UNIT" ] && [ -d /run/systemd/system ]; then
-  [ "$EUID" != 0 ] || exec /usr/share/oxkeeper/preflight
+if [[ "${0##*/} $*" =~ ^zkServer\.sh\ preflight(\ --members)?$ ]] && [ -z "$given_directory$given_file$OXKEEPER_IN_UNIT" ] &&
+  [ -d /run/systemd/system ]; then
+  [ "$EUID" != 0 ] || exec /usr/share/oxkeeper/preflight "${@:2}"
   echo "oxkeeper: checking as the current user; run this as root to check with the user and the sandbox of the service" >&2
 fi
 ZOOCFGDIR="${given_directory:-/etc/zookeeper/conf}"

@@ -113,7 +113,7 @@ if [ ! -e /etc/zookeeper/conf ] && [ ! -L /etc/zookeeper/conf ]; then
     ln -s conf_oxkeeper /etc/zookeeper/conf || :
   else
     printf 'oxkeeper: no configuration was selected: %%s\n' "$obstacle"
-    echo "oxkeeper: select it: ln -s DIRECTORY /etc/zookeeper/conf"
+    echo "oxkeeper: select it: ln -sfnT DIRECTORY /etc/zookeeper/conf"
     echo "oxkeeper: see \"Move from a tarball\" in install-upgrade.md below /usr/share/doc/oxkeeper"
   fi
 fi
@@ -122,7 +122,8 @@ fi
 case "$(readlink /etc/systemd/system/zookeeper.service)" in
   */oxkeeper.service) rm /etc/systemd/system/zookeeper.service ;;
 esac
-[ -x /etc/init.d/zookeeper ] || ln -s -T oxkeeper.service /usr/lib/systemd/system/zookeeper.service 2>/dev/null || :
+[ -x /etc/init.d/zookeeper ] || [ -e /etc/systemd/system/zookeeper.service ] ||
+  ln -s -T oxkeeper.service /usr/lib/systemd/system/zookeeper.service 2>/dev/null || :
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload >/dev/null 2>&1 || :
   # It reloads or restarts a server that runs, and leaves a stopped one alone.
@@ -133,9 +134,16 @@ fi
 if [ "$1" = 0 ]; then
   systemctl --no-reload disable oxkeeper.service >/dev/null 2>&1 || :
   [ ! -d /run/systemd/system ] || systemctl stop oxkeeper.service >/dev/null 2>&1 || :
+  # rpm removes these paths if they are links to other disks.
+  for directory in /var/lib/zookeeper /var/log/zookeeper; do
+    [ ! -L "$directory" ] || cp -a -T "$directory" "$directory.oxkeeper-link" || :
+  done
 fi
 
 %postun
+for directory in /var/lib/zookeeper /var/log/zookeeper; do
+  [ ! -L "$directory.oxkeeper-link" ] || mv -T "$directory.oxkeeper-link" "$directory" || :
+done
 # Also on an upgrade: the next version may be an older one, which would never remove the link.
 if [ "$(readlink /usr/lib/systemd/system/zookeeper.service)" = oxkeeper.service ]; then
   rm -f /usr/lib/systemd/system/zookeeper.service

@@ -28,7 +28,7 @@ struct Manager {
 const APT: Manager = Manager {
     install: INSTALL_DEB,
     select: "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
-             /opt/zookeeper/conf 50",
+             /opt/zookeeper/conf 50; update-alternatives --set zookeeper-conf /opt/zookeeper/conf",
     upgrade: "dpkg -i oxkeeper-bin_*.deb oxkeeper_*.deb 2>&1",
     purge: "apt-get purge oxkeeper oxkeeper-bin 2>&1",
 };
@@ -36,7 +36,7 @@ const APT: Manager = Manager {
 /// Debian's rpm knows none of the installed packages, but runs the scriptlets.
 const RPM: Manager = Manager {
     install: "rpm -i --nodeps oxkeeper-[0-9]*.rpm 2>&1",
-    select: "ln -s /opt/zookeeper/conf /etc/zookeeper/conf",
+    select: "ln -sfnT /opt/zookeeper/conf /etc/zookeeper/conf",
     upgrade: "rpm -U --replacepkgs --nodeps oxkeeper-[0-9]*.rpm 2>&1",
     purge: "rpm -e oxkeeper 2>&1",
 };
@@ -172,6 +172,7 @@ impl Machine {
         self.set_unit("Environment=SERVER_JVMFLAGS=-Djute.maxbuffer=10M");
         assert_problem(2, "jute.maxbuffer=10M");
         self.set_unit("");
+        self.expect(&format!("{PREFLIGHT} --members || true"), "server.1 (this one)");
         self.expect(PREFLIGHT, "zoo.cfg can be read");
         assert_eq!(self.root.must("find /run -name 'oxkeeper-preflight*'"), "");
     }
@@ -220,6 +221,32 @@ impl Machine {
         self.assert_member(Server::ZooKeeper);
     }
 
+    /// dpkg removes a link to a data disk, and Debian's package replaces a link made by hand.
+    fn keep_links(&self) {
+        let root = &self.root;
+        root.must(
+            "systemctl stop zookeeper; mv /var/lib/zookeeper /srv/data
+            ln -s /srv/data /var/lib/zookeeper; systemctl start zookeeper",
+        );
+        self.assert_member(Server::ZooKeeper);
+        self.expect(INSTALL_DEB, "If it was a link, restore it");
+        assert_eq!(root.property("ActiveState"), "inactive");
+        root.must(
+            "ln -sT /srv/data /var/lib/zookeeper; dpkg-reconfigure oxkeeper
+            /usr/share/oxkeeper/purge-zookeeper; test -L /var/lib/zookeeper
+            update-alternatives --remove-all zookeeper-conf; ln -s conf_prod /etc/zookeeper/conf
+            systemctl enable oxkeeper; systemctl restart oxkeeper",
+        );
+        self.assert_member(Server::Oxkeeper);
+        root.must("apt-get -o Dpkg::Options::=--force-confold install zookeeper zookeeperd");
+        self.assert_member(Server::ZooKeeper);
+        root.must(
+            "systemctl stop zookeeper; rm /var/lib/zookeeper; mv /srv/data /var/lib/zookeeper
+            systemctl start zookeeper",
+        );
+        self.assert_member(Server::ZooKeeper);
+    }
+
     /// A routine cleanup deletes Debian's configuration files, but neither the data nor the user.
     fn purge_with_apt(&self) {
         self.root.must(&format!("{INSTALL_DEB}; apt-get purge '~c'"));
@@ -260,5 +287,6 @@ fn a_member_is_migrated_and_rolled_back() {
     machine.migrate_from_a_tarball(&RPM, "/home/hadoop/zookeeper");
     machine.migrate_from_debian("conf_example");
     machine.migrate_from_debian("conf_prod");
+    machine.keep_links();
     machine.purge_with_apt();
 }
