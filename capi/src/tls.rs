@@ -128,20 +128,13 @@ impl TlsConfig {
 }
 
 /// Why TLS has failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
 struct TlsError {
     text: String,
     /// The member of `zoo_options_t` to correct.
     option: &'static str,
 }
-
-impl std::fmt::Display for TlsError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for TlsError {}
 
 fn failure(text: String) -> io::Error {
     io::Error::other(TlsError { text, option: "tls" })

@@ -6,6 +6,7 @@ mod book;
 pub(crate) use book::LoginBook;
 
 use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
 use book::Authority;
 use log::{info, warn};
 use oxkeeper_auth::{
@@ -23,7 +24,7 @@ use oxkeeper_sasl::{
 use oxkeeper_tls::{Cause, Certificate, OptionError};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The property that names the JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
@@ -101,7 +102,7 @@ impl NameObserver for NameChecks {
             NameCheck::Other => Counter::EnsembleAuthFail,
             NameCheck::Skipped => Counter::EnsembleAuthSkip,
         };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).add(counter, 1);
+        unpoisoned(self.0.lock()).add(counter, 1);
     }
 }
 

@@ -3,6 +3,7 @@
 
 use crate::system::clock;
 use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_monitor::health::certificates::{Credentials, judge};
@@ -11,7 +12,7 @@ pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload,
     Session, SessionError, Side, first_bytes,
 };
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ pub fn credentials(context: &Context) -> Credentials {
 }
 
 fn lock() -> MutexGuard<'static, Followed> {
-    FOLLOWED.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(FOLLOWED.lock())
 }
 
 fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {

@@ -7,7 +7,6 @@ use oxkeeper_proto::java_string;
 use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
-use std::fmt;
 use std::str::FromStr;
 
 /// The hash function of digest ids, with Java's names for `digestAlg` in any case. All servers of
@@ -65,16 +64,9 @@ const NAMES: &[(&str, DigestAlgorithm)] = &[
 ];
 
 /// The name of an unknown algorithm, with which the server must not start.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no ACL digest algorithm is named {0:?}")]
 pub struct UnknownAlgorithm(pub String);
-
-impl fmt::Display for UnknownAlgorithm {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no ACL digest algorithm is named {:?}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownAlgorithm {}
 
 impl FromStr for DigestAlgorithm {
     type Err = UnknownAlgorithm;

@@ -6,15 +6,16 @@
 //! the bytes unchanged, as from Java's client.
 
 use crate::text;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::Event;
 use oxkeeper_java_text::system_text;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::io::{BufWriter, ErrorKind, IsTerminal, Stdout, Write};
 use std::process;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Mutex, PoisonError};
 
 /// The output of the program.
 pub struct Console {
@@ -49,7 +50,7 @@ impl Console {
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut Streams) -> T) -> T {
-        work(&mut self.streams.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut unpoisoned(self.streams.lock()))
     }
 
     /// Returns bytes as they may go to standard output.

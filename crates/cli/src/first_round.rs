@@ -7,9 +7,10 @@
 
 use crate::ask;
 use crate::console::Console;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{Level, State};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How the client's log line begins when all addresses have failed.
@@ -41,7 +42,7 @@ impl FirstRound {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.progress.lock())
     }
 
     /// Returns whether there was a connection at any time.
@@ -88,7 +89,7 @@ impl FirstRound {
             !progress.has_connected && !progress.has_ended && !progress.have_all_failed
         };
         let progress = self.changed.wait_while(progress, is_open);
-        let progress = progress.unwrap_or_else(PoisonError::into_inner);
+        let progress = unpoisoned(progress);
         progress.has_connected || progress.has_ended
     }
 
@@ -96,7 +97,7 @@ impl FirstRound {
     pub fn wait_for_connection(&self, at_most: Duration) -> bool {
         let is_open = |progress: &mut Progress| !progress.has_connected && !progress.has_ended;
         let waited = self.changed.wait_timeout_while(self.progress(), at_most, is_open);
-        let (mut progress, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut progress, _) = unpoisoned(waited);
         if !progress.has_connected {
             self.report(&mut progress);
         }

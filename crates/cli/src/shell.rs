@@ -7,6 +7,7 @@ use crate::console::{Console, Editing};
 use crate::failure::Failure;
 use crate::session::{Session, Target, sort};
 use crate::{path, text, tokens, top};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_java_text::Zone;
 use rustix::termios::tcgetwinsize;
 use rustyline::completion::{Completer, Pair};
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// An interactive or scripted session of commands.
 pub struct Shell {
@@ -39,7 +40,7 @@ pub struct Shell {
 type Shared = Arc<Mutex<Arc<Session>>>;
 
 fn current(shared: &Shared) -> Arc<Session> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    unpoisoned(shared.lock()).clone()
 }
 
 /// Number of lines that `history` prints before the current one.
@@ -292,7 +293,7 @@ impl Shell {
                     self.target.servers.clone_from(servers);
                 }
                 let session = Arc::new(Session::open(&self.target, &self.console)?);
-                *self.session.lock().unwrap_or_else(PoisonError::into_inner) = session;
+                *unpoisoned(self.session.lock()) = session;
             }
             _ => return Ok(None),
         }

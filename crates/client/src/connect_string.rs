@@ -20,33 +20,24 @@ impl fmt::Display for HostPort {
 }
 
 /// Why a connect string is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// An entry has no port, which C requires.
+    #[error("no port in {0}")]
     NoPort(String),
     /// Brackets are empty, or are not closed.
+    #[error("invalid host in {0}")]
     BadHost(String),
     /// A port is no valid number.
+    #[error("invalid port in {0}")]
     BadPort(String),
     /// The part from the first slash on is no valid path.
+    #[error("invalid chroot")]
     BadChroot,
     /// There is no server, although one is needed.
+    #[error("no servers are named")]
     NoHosts,
 }
-
-impl fmt::Display for HostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoPort(entry) => write!(f, "no port in {entry}"),
-            Self::BadHost(entry) => write!(f, "invalid host in {entry}"),
-            Self::BadPort(entry) => write!(f, "invalid port in {entry}"),
-            Self::BadChroot => write!(f, "invalid chroot"),
-            Self::NoHosts => write!(f, "no servers are named"),
-        }
-    }
-}
-
-impl std::error::Error for HostError {}
 
 /// A parsed connect string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! Makes the text of zoo.cfg legible in messages. The file is read as ISO-8859-1, as in Java, but
 //! nearly always saved as UTF-8, so each character that is not ASCII arrives as several wrong ones.
 
+use oxkeeper_base::escape::{Escaped, Notation};
+
 /// Decodes each sequence of characters that is UTF-8 read as ISO-8859-1. All other text stays.
 pub fn decoded(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
@@ -27,15 +29,7 @@ pub fn decoded(text: &str) -> String {
 /// Returns a message with [`decoded`] text and escaped control characters. The `verbatim` parts are
 /// not decoded: they are paths on the disk, and the decoded text would name another place.
 pub fn message(text: &str, verbatim: &[String]) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in decoded_around(text, verbatim).chars() {
-        if character.is_control() && !matches!(character, '\n' | '\t') {
-            shown.extend(character.escape_default());
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
+    Escaped::new(decoded_around(text, verbatim), Notation::Rust).keeping(&['\n', '\t']).to_string()
 }
 
 fn decoded_around(text: &str, verbatim: &[String]) -> String {

@@ -70,21 +70,14 @@ pub const EXIT_UNABLE_TO_ACCESS_DATADIR: i32 = 3;
 pub const EXIT_UNABLE_TO_BIND_QUORUM_PORT: i32 = 14;
 
 /// The reason why the server does not start.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct ConfigError {
     /// The exit code of the process.
     pub exit_code: i32,
     /// One line for each problem, without secrets.
     pub message: String,
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// A message about the configuration, to be logged when the log has started.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -31,7 +31,7 @@ const UNITS: [(&str, u64); 7] = [
 ];
 
 /// A file of rate limits that cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct RateLimitsError {
     path: PathBuf,
     /// From 1; `None` if the whole file is at fault.
@@ -48,8 +48,6 @@ impl fmt::Display for RateLimitsError {
         }
     }
 }
-
-impl std::error::Error for RateLimitsError {}
 
 /// Returns the rules in a file.
 ///

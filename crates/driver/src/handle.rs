@@ -6,6 +6,7 @@
 
 use crate::engine::{Engine, Incoming, LINK, PROBE, Turn, WAKE};
 use crate::{Batch, Security};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_client::{
     Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests, RequestBatch,
     State, SubmitError, TableKind, WatcherId, WatchesToRemove,
@@ -16,7 +17,7 @@ use oxkeeper_proto::SessionId;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::{Duration, Instant};
 
@@ -153,7 +154,7 @@ struct End {
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic can only come from a failed assertion, which leaves the data usable.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(mutex.lock())
 }
 
 impl Shared {
@@ -357,7 +358,7 @@ impl Handle {
         }
         let is_over = lock(&end.is_over);
         let waited = end.over.wait_timeout_while(is_over, at_most, |is_over| !*is_over);
-        let is_over = *waited.unwrap_or_else(PoisonError::into_inner).0;
+        let is_over = *unpoisoned(waited).0;
         if is_over && let Some(thread) = lock(&end.thread).take() {
             // The thread is about to return. If the sink has panicked, the thread has reported it.
             drop(thread.join());

@@ -36,43 +36,25 @@ impl fmt::Debug for Login {
 }
 
 /// Why a section of the JAAS file is no login.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {
     /// DIGEST-MD5 without `username` or `password`.
+    #[error("the login module has no username and password; add both (user_NAME is for servers)")]
     NoUser,
     /// DIGEST-MD5 although `zookeeper.fips-mode=true` forbids it.
+    #[error("zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or log in with Kerberos")]
     Fips,
     /// Kerberos cannot be used.
+    #[error("{0}")]
     Kerberos(KerberosError),
     /// The file of `java.security.krb5.conf` cannot be passed to the system's library, because the
     /// process already has several threads.
+    #[error(
+        "java.security.krb5.conf={0} comes too late, since this process has threads; read the \
+         properties before they start, or set the variable KRB5_CONFIG={0}"
+    )]
     Configuration(String),
 }
-
-impl fmt::Display for LoginError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoUser => f.write_str(
-                "the login module has no username and password; add both (user_NAME is for \
-                 servers)",
-            ),
-            Self::Fips => f.write_str(
-                "zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or log in with Kerberos",
-            ),
-            Self::Kerberos(error) => error.fmt(f),
-            Self::Configuration(file) => {
-                write!(
-                    f,
-                    "java.security.krb5.conf={file} comes too late, since this process has \
-                     threads; read the properties before they start, or set the variable \
-                     KRB5_CONFIG={file}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for LoginError {}
 
 /// A step's outcome, or the reason of a failure for the log.
 pub(crate) type Step = Result<(Box<dyn Initiator>, Initiative), String>;

@@ -14,7 +14,7 @@ const QUOTES: [char; 2] = ['"', '\''];
 pub struct Properties(Vec<(String, String)>);
 
 /// A file of properties that cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub struct PropertiesFileError {
     /// The file.
@@ -49,8 +49,6 @@ impl fmt::Display for PropertiesFileError {
         }
     }
 }
-
-impl std::error::Error for PropertiesFileError {}
 
 /// Shows only the names, since some values are passwords.
 impl fmt::Debug for Properties {

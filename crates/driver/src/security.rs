@@ -60,9 +60,10 @@ impl fmt::Debug for Security {
 
 /// Why the properties cannot be honoured, on one line with property, file, cause and remedy. No
 /// secret is in it.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum SecurityError {
     /// A property that has to be true or false.
+    #[error("{name}={}: it is neither true nor false; write one of them", .value.escape_debug())]
     Switch {
         /// The property.
         name: &'static str,
@@ -70,8 +71,10 @@ pub enum SecurityError {
         value: String,
     },
     /// A property of TLS.
+    #[error("zookeeper.{0}")]
     Tls(OptionError),
     /// The JAAS file cannot be read.
+    #[error("{JAAS_FILE}={path}: {cause}; correct the path or the file's mode")]
     File {
         /// The file.
         path: String,
@@ -79,6 +82,8 @@ pub enum SecurityError {
         cause: String,
     },
     /// The JAAS file is malformed.
+    // Java's text has several lines.
+    #[error("{JAAS_FILE}={path}: {}", .error.to_string().replace("\n\t", " "))]
     Jaas {
         /// The file.
         path: String,
@@ -86,6 +91,7 @@ pub enum SecurityError {
         error: JaasError,
     },
     /// The section of the JAAS file cannot be used.
+    #[error("{JAAS_FILE}={path}: {error}")]
     Section {
         /// The file.
         path: String,
@@ -93,6 +99,7 @@ pub enum SecurityError {
         error: SectionError,
     },
     /// The section says too little for a login, or Kerberos cannot be used.
+    #[error("{JAAS_FILE}={path}: {error}")]
     Login {
         /// The file.
         path: String,
@@ -100,39 +107,12 @@ pub enum SecurityError {
         error: LoginError,
     },
     /// A section is named, but no JAAS file.
+    #[error(
+        "{JAAS_SECTION}={0}: no JAAS file is named; add -D{JAAS_FILE}=FILE, or go without: \
+         zookeeper.sasl.client=false"
+    )]
     NoFile(String),
 }
-
-impl fmt::Display for SecurityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Switch { name, value } => write!(
-                f,
-                "{name}={}: it is neither true nor false; write one of them",
-                value.escape_debug()
-            ),
-            Self::Tls(error) => write!(f, "zookeeper.{error}"),
-            Self::File { path, cause } => {
-                write!(f, "{JAAS_FILE}={path}: {cause}; correct the path or the file's mode")
-            }
-            // Java's text has several lines.
-            Self::Jaas { path, error } => {
-                write!(f, "{JAAS_FILE}={path}: {}", error.to_string().replace("\n\t", " "))
-            }
-            Self::Section { path, error } => write!(f, "{JAAS_FILE}={path}: {error}"),
-            Self::Login { path, error } => write!(f, "{JAAS_FILE}={path}: {error}"),
-            Self::NoFile(section) => {
-                write!(
-                    f,
-                    "{JAAS_SECTION}={section}: no JAAS file is named; add -D{JAAS_FILE}=FILE, or \
-                     go without: zookeeper.sasl.client=false"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for SecurityError {}
 
 impl Security {
     /// Reads the properties `zookeeper.client.secure`, `zookeeper.ssl.*`, `zookeeper.sasl.*` and

@@ -2,6 +2,7 @@
 
 use crate::handle::{lock, to_log_crate};
 use crate::{Batch, Delivery, Handle, Sink};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_client::reply::{self, MultiResult};
 use oxkeeper_client::{
     AclRef, AddWatchMode, CreateMode, Level, Operation, PendingRequests, State, SubmitError,
@@ -11,21 +12,24 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, SessionId};
 use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 /// Why a call failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The server has refused the request, or the connection was lost; see [`ErrorCode`].
+    #[error("{name} ({number})", name = .0.name().unwrap_or("error"), number = (.0).0)]
     Code(ErrorCode),
     /// The reply cannot be decoded.
+    #[error("the reply cannot be read: {0}")]
     BadReply(JuteError),
     /// The connect string is invalid.
+    #[error("{0}")]
     Hosts(oxkeeper_client::HostError),
     /// The system could not create a thread or a poll.
+    #[error("{0}")]
     Io(std::io::Error),
 }
 
@@ -40,19 +44,6 @@ impl Error {
         }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Code(code) => write!(f, "{} ({})", code.name().unwrap_or("error"), code.0),
-            Self::BadReply(error) => write!(f, "the reply cannot be read: {error}"),
-            Self::Hosts(error) => write!(f, "{error}"),
-            Self::Io(error) => write!(f, "{error}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<JuteError> for Error {
     fn from(error: JuteError) -> Self {
@@ -314,7 +305,7 @@ impl Pending {
         loop {
             match end.take() {
                 Some(end) => return end.map_err(Error::Code),
-                None => end = self.0.ended.wait(end).unwrap_or_else(PoisonError::into_inner),
+                None => end = unpoisoned(self.0.ended.wait(end)),
             }
         }
     }
@@ -351,7 +342,7 @@ impl ZooKeeper {
         let state = lock(&self.shared.state);
         let is_waiting = |state: &mut State| !state.is_connected() && !state.is_over();
         let waited = self.shared.changed.wait_timeout_while(state, at_most, is_waiting);
-        *waited.unwrap_or_else(PoisonError::into_inner).0
+        *unpoisoned(waited).0
     }
 
     /// Returns the state of the session.

@@ -6,8 +6,6 @@
 //! - `--rec` and `-rec` equal `--recover` if no other long name begins with `rec`.
 //! - A negative number may be a value.
 
-use std::fmt;
-
 /// An option of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct CliOption {
@@ -168,17 +166,29 @@ impl Parsed {
 }
 
 /// Why a command line is invalid. It is displayed as the message of Commons CLI's exception.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// This token names no option.
+    #[error("Unrecognized option: {0}")]
     Unrecognized(String),
     /// This abbreviation fits these long names.
+    #[error("Ambiguous option: '{0}' (could be: '{names}')", names = .1.join("', '"))]
     Ambiguous(String, Vec<&'static str>),
     /// This option lacks its value.
+    #[error("Missing argument for option: {0}")]
     MissingArgument(&'static str),
     /// These options, or groups of them, are required.
+    #[error(
+        "Missing required option{plural}: {names}",
+        plural = if (.0).len() == 1 { "" } else { "s" },
+        names = .0.join(", ")
+    )]
     MissingOptions(Vec<String>),
     /// Two options exclude each other.
+    #[error(
+        "The option '{later}' was specified but an option from this group has already been \
+         selected: '{earlier}'"
+    )]
     AlreadySelected {
         /// The one that came first.
         earlier: &'static str,
@@ -200,29 +210,6 @@ impl ParseError {
         format!("org.apache.commons.cli.{class}Exception: {self}")
     }
 }
-
-impl fmt::Display for ParseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unrecognized(token) => write!(f, "Unrecognized option: {token}"),
-            Self::Ambiguous(given, names) => {
-                write!(f, "Ambiguous option: '{given}'  (could be: '{}')", names.join("', '"))
-            }
-            Self::MissingArgument(name) => write!(f, "Missing argument for option: {name}"),
-            Self::MissingOptions(names) => {
-                let plural = if names.len() == 1 { "" } else { "s" };
-                write!(f, "Missing required option{plural}: {}", names.join(", "))
-            }
-            Self::AlreadySelected { earlier, later } => write!(
-                f,
-                "The option '{later}' was specified but an option from this group has already \
-                 been selected: '{earlier}'"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ParseError {}
 
 struct Parser<'a> {
     table: &'a OptionTable,

@@ -24,9 +24,10 @@ pub struct Pattern {
 }
 
 /// Why an expression cannot be compiled.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// Java refuses it, too.
+    #[error("`{part}` {cause}; correct it")]
     Malformed {
         /// The part that is in the way.
         part: String,
@@ -34,21 +35,9 @@ pub enum PatternError {
         cause: &'static str,
     },
     /// Java may take this part, and there is no equivalent here.
+    #[error("`{0}` is not supported; write the expression without it")]
     Unsupported(String),
 }
-
-impl fmt::Display for PatternError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed { part, cause } => write!(f, "`{part}` {cause}; correct it"),
-            Self::Unsupported(part) => {
-                write!(f, "`{part}` is not supported; write the expression without it")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PatternError {}
 
 /// Why a search or a replacement has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

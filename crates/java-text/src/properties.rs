@@ -4,8 +4,6 @@
 //! This parser follows the rules of that method in JDK 17; the vectors in
 //! `compat-tests/vectors/config` compare both.
 
-use std::fmt;
-
 /// One `key = value` of a file. A key may occur more than once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
@@ -18,19 +16,12 @@ pub struct Entry {
 }
 
 /// A malformed `\uXXXX`, the only error that `Properties.load` reports.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("malformed \\uXXXX escape: four hexadecimal digits must follow \\u")]
 pub struct PropertiesError {
     /// Number of the first line of the entry, from 1.
     pub line: usize,
 }
-
-impl fmt::Display for PropertiesError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "malformed \\uXXXX escape: four hexadecimal digits must follow \\u")
-    }
-}
-
-impl std::error::Error for PropertiesError {}
 
 /// Parses a file in ISO-8859-1, the encoding that Java assumes. Unpaired surrogates become U+FFFD.
 ///

@@ -65,7 +65,7 @@ pub enum Kind {
 }
 
 /// Where and why a `.jute` file could not be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub struct JuteSyntaxError(syn::Error);
 
 impl fmt::Display for JuteSyntaxError {
@@ -74,8 +74,6 @@ impl fmt::Display for JuteSyntaxError {
         write!(f, "line {}, column {}: {}", at.line, at.column + 1, self.0)
     }
 }
-
-impl std::error::Error for JuteSyntaxError {}
 
 /// Reads the text of a `.jute` file.
 ///

@@ -30,7 +30,7 @@ use std::path::Path;
 pub struct Kerberos(&'static Library);
 
 /// Why Kerberos cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KerberosError {
     /// The library is not there; the text is the system's.
     Missing(String),
@@ -72,8 +72,6 @@ impl fmt::Display for KerberosError {
         }
     }
 }
-
-impl std::error::Error for KerberosError {}
 
 /// Makes the library read this file in place of the system's `krb5.conf`: [`Settings::apply`] with
 /// no other property than `java.security.krb5.conf`.

@@ -1,10 +1,11 @@
 //! The replay cache (RFC 4120, 3.2.3). It is in memory, as in Java. The library's own cache is a
 //! file in `/var/tmp`, and fails every authentication while that disk is full or read-only.
 
+use oxkeeper_base::unpoisoned;
 use oxkeeper_sasl::Refusal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// With the default clock skew, one principal can authenticate 1,600 times a second. The limit
@@ -18,7 +19,7 @@ static CACHE: Mutex<ReplayCache> =
     Mutex::new(ReplayCache::new(MAX_ENTRIES_PER_CLIENT, MAX_ENTRIES));
 
 fn cache() -> MutexGuard<'static, ReplayCache> {
-    CACHE.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(CACHE.lock())
 }
 
 /// Records a token that the library has accepted, unless it is a replay or the cache is full.

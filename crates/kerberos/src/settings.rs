@@ -5,11 +5,12 @@
 //! descriptor.
 
 use crate::Profile;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_sasl::KerberosLogin;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 pub(crate) const FILE: &str = "java.security.krb5.conf";
 const REALM: &str = "java.security.krb5.realm";
@@ -146,7 +147,7 @@ impl Settings {
 /// the same path, so that settings can be applied again when there are threads.
 fn in_memory(text: String) -> Option<String> {
     static FILES: Mutex<Vec<(String, String, File)>> = Mutex::new(Vec::new());
-    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut files = unpoisoned(FILES.lock());
     if let Some((_, path, _)) = files.iter().find(|(known, ..)| *known == text) {
         return Some(path.clone());
     }

@@ -3,7 +3,6 @@
 use crate::der::{self, Malformed, Reader};
 use crate::{Certificate, host, name};
 use oxkeeper_java_text::pattern::Pattern;
-use std::fmt;
 use std::net::IpAddr;
 
 /// The kinds of alternative names that have a form as text. Their numbers are those of RFC 5280.
@@ -60,33 +59,21 @@ pub struct AlternativeId {
 }
 
 /// Why a certificate has no identity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoId {
     /// This many names match, and not one.
+    #[error(
+        "{0} of its alternative names match ssl.x509.clientCertIdSanMatchType and \
+         ssl.x509.clientCertIdSanMatchRegex, and exactly one must"
+    )]
     Matches(usize),
     /// Nothing is extracted from the name.
+    #[error("ssl.x509.clientCertIdSanExtractRegex extracts nothing from its alternative name")]
     Empty,
     /// A name is malformed, has a control character, or is too costly to match.
+    #[error("one of its alternative names cannot be read")]
     Unreadable,
 }
-
-impl fmt::Display for NoId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Matches(count) => write!(
-                f,
-                "{count} of its alternative names match ssl.x509.clientCertIdSanMatchType and \
-                 ssl.x509.clientCertIdSanMatchRegex, and exactly one must"
-            ),
-            Self::Empty => f.write_str(
-                "ssl.x509.clientCertIdSanExtractRegex extracts nothing from its alternative name",
-            ),
-            Self::Unreadable => f.write_str("one of its alternative names cannot be read"),
-        }
-    }
-}
-
-impl std::error::Error for NoId {}
 
 impl AlternativeId {
     /// Returns the identity of a certificate.

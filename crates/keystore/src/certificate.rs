@@ -41,16 +41,9 @@ pub struct Certificate {
 }
 
 /// The bytes are no X.509 certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the bytes are no X.509 certificate")]
 pub struct NoCertificate;
-
-impl fmt::Display for NoCertificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the bytes are no X.509 certificate")
-    }
-}
-
-impl std::error::Error for NoCertificate {}
 
 impl Certificate {
     /// Reads a certificate in DER form. What follows it is left out.

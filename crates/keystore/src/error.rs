@@ -7,7 +7,7 @@ use std::fmt;
 
 /// Why a store cannot be read. The text has cause and remedy, and never a part of a key or
 /// password.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// There are no bytes.
     Empty,
@@ -107,8 +107,6 @@ impl fmt::Display for StoreError {
         }
     }
 }
-
-impl std::error::Error for StoreError {}
 
 /// Names the format whose structure was broken.
 pub(crate) fn damaged(kind: StoreType) -> impl Fn(Malformed) -> StoreError + Copy {

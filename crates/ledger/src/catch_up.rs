@@ -8,6 +8,7 @@
 use crate::receive::SIGNATURE;
 use crate::stream::SnapshotStream;
 use log::{info, warn};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::jute::Write as _;
 use oxkeeper_proto::{Mark, Milestone, ZooKeeperVersion, Zxid, mutant};
 use oxkeeper_store::recovery::Replay;
@@ -16,9 +17,8 @@ use oxkeeper_store::{OpenError, Store};
 use oxkeeper_tree::body_scanner::BodyScanner;
 use oxkeeper_zab::packet::encode_milestones;
 use oxkeeper_zab::{PacketKind, SyncJob, SyncPlan, plan_from_log};
-use std::fmt;
 use std::io::{self, BufRead};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// The bytes of packets that are sent at once.
 const PIECE_BYTES: usize = 64 << 10;
@@ -34,27 +34,19 @@ const LONGEST_WANTED_LOG_BYTES: u64 = 256 << 20;
 const SPARE_BYTES: u64 = 16 << 20;
 
 /// The reason why a catch-up has failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum SyncError {
     /// The files lack something that the learner needs.
+    #[error("{0}")]
     Files(String),
     /// The log ends too early: a quorum may have committed what this server is still writing.
     /// Nothing was sent.
+    #[error("{0}")]
     TooEarly(String),
     /// The link has failed.
+    #[error("the link has failed: {0}")]
     Link(io::Error),
 }
-
-impl fmt::Display for SyncError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Files(reason) | Self::TooEarly(reason) => f.write_str(reason),
-            Self::Link(error) => write!(f, "the link has failed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for SyncError {}
 
 impl From<OpenError> for SyncError {
     fn from(error: OpenError) -> Self {
@@ -408,5 +400,5 @@ fn send_file(
 }
 
 fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {
-    store.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(store.lock())
 }

@@ -5,6 +5,7 @@
 use crate::receive::Received;
 use crate::replay::{place, replay, write_whole};
 use log::{info, warn};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Milestone, Zxid, mutant};
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::{AppendError, LogOptions, OpenError, Store, Synced, TxnLog};
@@ -12,7 +13,7 @@ use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_zab::DiskStep;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The options of a ledger.
 #[derive(Clone, Debug)]
@@ -24,7 +25,8 @@ pub struct LedgerOptions {
 }
 
 /// A failure after which the files are in doubt.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct LedgerError {
     /// What failed.
     pub reason: String,
@@ -35,14 +37,6 @@ impl LedgerError {
         Self { reason: reason.to_string() }
     }
 }
-
-impl fmt::Display for LedgerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for LedgerError {}
 
 /// The effect of a step on the running tree.
 #[derive(Debug)]
@@ -407,7 +401,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
 }
 
 fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {
-    store.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(store.lock())
 }
 
 #[cfg(test)]

@@ -2,10 +2,11 @@
 
 use crate::receive::{Received, SnapshotReceiver};
 use bytes::BytesMut;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_store::Store;
 use oxkeeper_zab::{Packet, PacketKind};
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Something that has come in.
 #[derive(Debug)]
@@ -53,10 +54,7 @@ impl LinkReader {
             if packet.kind == PacketKind::SNAP
                 && let Some(store) = store
             {
-                let receiver = SnapshotReceiver::new(
-                    &store.lock().unwrap_or_else(PoisonError::into_inner),
-                    packet.zxid,
-                )?;
+                let receiver = SnapshotReceiver::new(&unpoisoned(store.lock()), packet.zxid)?;
                 arrived(Arrival::Packet(packet));
                 self.receiving = Some(receiver);
                 let rest = self.input.split();

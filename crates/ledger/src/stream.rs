@@ -3,13 +3,14 @@
 //! The stream reads a view, for which the tree saves the old state of each znode that changes. If
 //! that takes too much memory, the rest of the view is spilled to a file and sent from there.
 
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::read_full;
 use oxkeeper_store::{FileRef, Store};
 use oxkeeper_tree::{Tree, View};
 use simd_adler32::Adler32;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The bytes that are copied under one lock of the tree.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -160,7 +161,7 @@ impl<T: SharedTree> Chunks<T> {
     fn spill_if_needed(&mut self) -> io::Result<()> {
         if self.spill.is_none() && self.source.saved_bytes() > Some(self.max_saved_bytes) {
             log::info!("Spilling the snapshot for a slow learner to a temporary file");
-            let file = self.store.lock().unwrap_or_else(PoisonError::into_inner).spill_file()?;
+            let file = unpoisoned(self.store.lock()).spill_file()?;
             self.spill = Some(Spill::new(file));
         }
         let Some(spill) = &mut self.spill else { return Ok(()) };

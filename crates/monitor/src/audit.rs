@@ -8,11 +8,12 @@
 use std::fmt::Write as _;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use log::Level;
 use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_java_text::Zone;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::audit::AuditLine;
@@ -123,7 +124,7 @@ impl AuditLog {
             Some(file) => {
                 let mut line = Vec::with_capacity(text.len() + 64);
                 logging::write_audit_line(&mut line, SystemTime::now(), &self.zone, level, text);
-                file.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
+                unpoisoned(file.lock()).write(&line);
             }
             None => logging::always(level, "Slf4jAuditLogger", text),
         }

@@ -11,7 +11,6 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::request::{Identities, Now};
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 /// Connections that are listed for each measure, unless the question says otherwise.
@@ -98,28 +97,19 @@ impl Default for Selection {
 }
 
 /// The parameter of a [`Selection`] that is wrong. Its text says what the parameter may be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadParameter {
     /// `sort` names no [`Measure`].
+    #[error("sort is cpu, requests, in, out, unsent, watches or ephemerals")]
     Sort,
     /// `limit` is no number.
+    #[error("limit is a number of connections")]
     Limit,
     /// `session` is no session's id.
+    #[error("session is an id such as 0x100000a2b3c0001")]
     Session,
 }
-
-impl fmt::Display for BadParameter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Sort => "sort is cpu, requests, in, out, unsent, watches or ephemerals",
-            Self::Limit => "limit is a number of connections",
-            Self::Session => "session is an id such as 0x100000a2b3c0001",
-        })
-    }
-}
-
-impl std::error::Error for BadParameter {}
 
 impl Selection {
     /// Reads the parameters of a request. An empty one counts as missing.
@@ -137,12 +127,7 @@ impl Selection {
             selection.limit = text.parse().map_err(|_| BadParameter::Limit)?;
         }
         if let Some(text) = given("session") {
-            // ZooKeeper's commands print the id as a signed decimal number.
-            let id = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-                Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
-                None => text.parse(),
-            };
-            selection.session = Some(SessionId(id.map_err(|_| BadParameter::Session)?));
+            selection.session = Some(text.parse().map_err(|_| BadParameter::Session)?);
         }
         Ok(selection)
     }

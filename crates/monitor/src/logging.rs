@@ -10,10 +10,12 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
+use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_java_text::{Civil, Zone};
 
 /// Where and how the log is written.
@@ -140,7 +142,7 @@ impl Log for ServerLog {
                 let _ = io::stderr().write_all(&line);
             }
             if let Some(file) = &self.file {
-                file.lock().unwrap_or_else(PoisonError::into_inner).write(&line);
+                unpoisoned(file.lock()).write(&line);
             }
         });
     }
@@ -263,10 +265,10 @@ fn write_line(
         "{} [myid:{my_id}] - {:<5} [{}:{module}@{}] - ",
         Timestamp(at, zone),
         record.level(),
-        Escaped(format_args!("{thread}")),
+        escaped(format_args!("{thread}")),
         record.line().unwrap_or(0),
     )?;
-    writeln!(out, "{}", Escaped(*record.args()))
+    writeln!(out, "{}", escaped(*record.args()))
 }
 
 /// Writes one line of JSON, with the time in UTC.
@@ -310,7 +312,7 @@ impl fmt::Display for JsonEscaped<'_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
                 text.chars().try_for_each(|character| match character {
                     '"' | '\\' => write!(self.0, "\\{character}"),
-                    other if breaks_lines(other) || other == '\t' => {
+                    other if is_unsafe(other) => {
                         write!(self.0, "\\u{:04x}", u32::from(other))
                     }
                     other => fmt::Write::write_char(self.0, other),
@@ -333,7 +335,7 @@ pub fn write_audit_line(
         out,
         "{} {level} o.a.z.a.Slf4jAuditLogger: {}",
         Timestamp(at, zone),
-        Escaped(format_args!("{message}"))
+        escaped(format_args!("{message}"))
     );
 }
 
@@ -360,44 +362,13 @@ pub struct Field<'a>(pub &'a str);
 
 impl fmt::Display for Field<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, part) in self.0.split('\t').enumerate() {
-            formatter.write_str(if index == 0 { "" } else { "\\t" })?;
-            fmt::Write::write_str(&mut Escaper(formatter), part)?;
-        }
-        Ok(())
+        Escaped::new(self.0, Notation::Rust).fmt(formatter)
     }
 }
 
-/// Shows control characters as escapes.
-struct Escaped<'a>(fmt::Arguments<'a>);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Write::write_fmt(&mut Escaper(formatter), self.0)
-    }
-}
-
-struct Escaper<'a, 'b>(&'a mut fmt::Formatter<'b>);
-
-impl fmt::Write for Escaper<'_, '_> {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        let mut clean = 0;
-        for (index, character) in
-            text.char_indices().filter(|&(_, character)| breaks_lines(character))
-        {
-            self.0.write_str(&text[clean..index])?;
-            clean = index + character.len_utf8();
-            write!(self.0, "{}", character.escape_default())?;
-        }
-        self.0.write_str(&text[clean..])
-    }
-}
-
-/// Returns whether a character is escaped: control characters except tabs, which one of Java's
-/// messages has, and those that terminals take for the end of a line or a change of direction.
-fn breaks_lines(character: char) -> bool {
-    (character.is_control() && character != '\t')
-        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// Escapes a message. Tabs stay, since one of Java's messages has them.
+fn escaped(message: fmt::Arguments<'_>) -> impl fmt::Display {
+    Escaped::new(message, Notation::Rust).keeping(&['\t'])
 }
 
 #[cfg(test)]

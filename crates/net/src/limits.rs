@@ -1,9 +1,10 @@
 //! Limits on the number of connections, for each address and in all.
 
+use oxkeeper_base::unpoisoned;
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Counts the connections of one or more listeners, on any thread.
 #[derive(Debug)]
@@ -88,7 +89,7 @@ impl ConnectionLimits {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.counts.lock())
     }
 }
 

@@ -1,10 +1,11 @@
 //! Queues between threads, and the waking of the thread that reads them.
 
 use mio::{Registry, Token};
+use oxkeeper_base::unpoisoned;
 use std::io;
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::Thread;
 
 /// Wakes a thread if it sleeps. Waking a busy thread costs no system call.
@@ -145,6 +146,6 @@ impl<T> Queue<T> {
 
     fn lock(&self) -> MutexGuard<'_, Vec<T>> {
         // No code that holds the lock panics, except for lack of memory.
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.items.lock())
     }
 }

@@ -3,27 +3,17 @@
 
 use crate::java_string;
 use std::borrow::Cow;
-use std::fmt;
 
 /// Why bytes cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JuteError {
     /// The bytes end within the record.
+    #[error("the bytes end within a record")]
     EndOfInput,
     /// A length exceeds the limit, or is negative and not -1.
+    #[error("Unreasonable length = {0}")]
     UnreasonableLength(i32),
 }
-
-impl fmt::Display for JuteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            JuteError::EndOfInput => write!(f, "the bytes end within a record"),
-            JuteError::UnreasonableLength(length) => write!(f, "Unreasonable length = {length}"),
-        }
-    }
-}
-
-impl std::error::Error for JuteError {}
 
 /// Default of `jute.maxbuffer`, bytes.
 pub const DEFAULT_MAX_BUFFER: i32 = 0xf_ffff;

@@ -1,38 +1,27 @@
 //! Validates and splits paths.
 
-use std::fmt;
-
 /// Why a path is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// The path is empty.
+    #[error("the path is empty")]
     Empty,
     /// The first character is not `/`.
+    #[error("the path does not begin with /")]
     NotAbsolute,
     /// The last character is `/`.
+    #[error("the path ends with /")]
     EndsWithSlash,
     /// `//` at this character.
+    #[error("an empty component at character {0}")]
     EmptyComponent(usize),
     /// `.` or `..` before this character.
+    #[error(". or .. before character {0}")]
     RelativeComponent(usize),
     /// A forbidden character at this position.
+    #[error("a character that is not allowed at {0}")]
     BadCharacter(usize),
 }
-
-impl fmt::Display for PathError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PathError::Empty => write!(f, "the path is empty"),
-            PathError::NotAbsolute => write!(f, "the path does not begin with /"),
-            PathError::EndsWithSlash => write!(f, "the path ends with /"),
-            PathError::EmptyComponent(at) => write!(f, "an empty component at character {at}"),
-            PathError::RelativeComponent(at) => write!(f, ". or .. before character {at}"),
-            PathError::BadCharacter(at) => write!(f, "a character that is not allowed at {at}"),
-        }
-    }
-}
-
-impl std::error::Error for PathError {}
 
 /// Checks a path by the rules for new nodes.
 ///

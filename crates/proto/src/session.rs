@@ -1,6 +1,8 @@
 //! Session ids, and the passwords that all servers derive from them.
 
 use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
 
 /// The id of a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +54,22 @@ impl fmt::Display for SessionId {
     }
 }
 
+/// Reads an id as any tool prints it: hexadecimal as in logs and the Stat, or decimal as below
+/// `/commands`. Without `0x`, digits alone are decimal.
+impl FromStr for SessionId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim();
+        let unsigned = |digits, radix| u64::from_str_radix(digits, radix).map(u64::cast_signed);
+        match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+            Some(digits) => unsigned(digits, 16),
+            None => text.parse().or_else(|_| unsigned(text, 10)).or_else(|_| unsigned(text, 16)),
+        }
+        .map(Self)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,6 +84,25 @@ mod tests {
         ] {
             let hex: String = SessionId(id).password().iter().map(|b| format!("{b:02x}")).collect();
             assert_eq!(hex, password, "session {id:#x}");
+        }
+    }
+
+    #[test]
+    fn ids_are_read_as_all_tools_print_them() {
+        for (text, expected) in [
+            ("0x100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
+            (" 0X100000A2B3C0001\r\n", Some(0x0100_000a_2b3c_0001)),
+            ("100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
+            ("72057594037927937", Some(0x0100_0000_0000_0001)),
+            ("0xff00000000000001", Some(-0x00ff_ffff_ffff_ffff)),
+            ("-72057594037927935", Some(-0x00ff_ffff_ffff_ffff)),
+            ("18374686479671623681", Some(-0x00ff_ffff_ffff_ffff)),
+            ("", None),
+            ("0x", None),
+            ("/lock", None),
+            ("0x10000000000000000", None),
+        ] {
+            assert_eq!(text.parse().ok(), expected.map(SessionId), "{text:?}");
         }
     }
 

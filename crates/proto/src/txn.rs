@@ -12,7 +12,6 @@ use crate::records::{
     CreateTxn, CreateTxnV0, DeleteTxn, ErrorTxn, GetDataResponse, SetAclTxn, SetDataTxn, Stat,
     TxnDigest, TxnHeader,
 };
-use std::fmt;
 
 /// Version of the digest that current servers compute, Java's too.
 pub const DIGEST_VERSION: i32 = 2;
@@ -79,11 +78,13 @@ pub struct LoggedTxn<'a> {
 }
 
 /// Why a transaction cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TxnError {
     /// A record cannot be decoded.
+    #[error("{0}")]
     Jute(JuteError),
     /// The type is unknown.
+    #[error("Unsupported Txn with type={0}")]
     UnsupportedType(i32),
 }
 
@@ -92,17 +93,6 @@ impl From<JuteError> for TxnError {
         TxnError::Jute(error)
     }
 }
-
-impl fmt::Display for TxnError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            TxnError::Jute(error) => error.fmt(f),
-            TxnError::UnsupportedType(kind) => write!(f, "Unsupported Txn with type={kind}"),
-        }
-    }
-}
-
-impl std::error::Error for TxnError {}
 
 impl Txn<'_> {
     /// Returns the type of the transaction, as its header has it.

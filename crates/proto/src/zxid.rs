@@ -30,6 +30,12 @@ impl Zxid {
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
+
+    /// Reads a zxid as it is displayed: `0x` and hexadecimal digits.
+    pub fn from_hex(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
+        Some(Self(u64::from_str_radix(digits, 16).ok()?.try_into().ok()?))
+    }
 }
 
 /// Formats as ZooKeeper does in log lines: `0x` and hexadecimal without padding.

@@ -3,6 +3,7 @@
 
 use crate::frame::Gap;
 use crate::request::ConnId;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
 use oxkeeper_tree::watches::{WatchIndex, Watches};
 use std::collections::VecDeque;
@@ -216,10 +217,7 @@ impl FrontShared {
 
     /// Locks the watches, to change them.
     pub(crate) fn change_watches(&self) -> ChangingWatches<'_> {
-        ChangingWatches {
-            is_watched: &self.is_watched,
-            watches: self.watches.lock().expect("no holder of the watches panics"),
-        }
+        ChangingWatches { is_watched: &self.is_watched, watches: unpoisoned(self.watches.lock()) }
     }
 
     /// Returns whether there are watches, without locking them.
@@ -231,7 +229,7 @@ impl FrontShared {
     /// Locks the inbox.
     #[inline]
     pub(crate) fn lock_inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().expect("no holder of an inbox panics")
+        unpoisoned(self.inbox.lock())
     }
 }
 

@@ -20,9 +20,10 @@
 //!
 //! `docs/internals/requests.md` has the invariants.
 
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::keeper::{FLAGS_PATH, Features};
 use oxkeeper_tree::Tree;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
 /// grow with that option, because a learner may have kept the default, and because it also bounds
@@ -108,11 +109,11 @@ impl Dialect {
     }
 
     fn of_leader(&self) -> Option<Features> {
-        *self.of_leader.lock().unwrap_or_else(PoisonError::into_inner)
+        *unpoisoned(self.of_leader.lock())
     }
 
     pub(crate) fn set_leader(&self, features: Option<Features>) {
-        *self.of_leader.lock().unwrap_or_else(PoisonError::into_inner) = features;
+        *unpoisoned(self.of_leader.lock()) = features;
     }
 }
 

@@ -6,6 +6,7 @@ pub mod rates;
 
 use crate::flow::Budget;
 use oxkeeper_auth::Identity;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::OpCode;
 use rates::Rates;
 use std::sync::Mutex;
@@ -182,7 +183,7 @@ impl Limits {
     /// missing from the bucket.
     pub fn admit(&self, now_ms: u64, renewal: bool) -> Result<u64, u64> {
         let Some(throttle) = &self.throttle else { return Ok(0) };
-        let mut throttle = throttle.lock().expect("no holder of the throttle panics");
+        let mut throttle = unpoisoned(throttle.lock());
         if throttle.admit(now_ms, renewal) {
             Ok(throttle.deficit())
         } else {
@@ -192,9 +193,7 @@ impl Limits {
 
     /// Returns the probability that a connect request is dropped although there are tokens.
     pub fn drop_chance(&self) -> f64 {
-        self.throttle
-            .as_ref()
-            .map_or(0.0, |t| t.lock().expect("no holder of the throttle panics").drop_chance())
+        self.throttle.as_ref().map_or(0.0, |t| unpoisoned(t.lock()).drop_chance())
     }
 
     /// Adds a request with this frame length to the budgets. `None` if it exceeds the one for large

@@ -3,6 +3,7 @@
 
 use crate::keeper::max_removal_bytes;
 use log::warn;
+use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_proto::SessionId;
 
 /// Each reason is logged once for each of so many sessions in an interval.
@@ -83,10 +84,8 @@ impl Reason {
 /// What was logged for one reason in the present interval.
 #[derive(Default)]
 struct Logged {
-    until_ms: u64,
+    limiter: LogLimiter<INTERVAL_MS>,
     sessions: Vec<SessionId>,
-    /// Refusals since the last line.
-    left_out: u64,
 }
 
 /// The log of refusals.
@@ -97,27 +96,23 @@ impl Refusals {
     /// Logs a refusal, unless this or too many other sessions were named for it recently.
     #[cold]
     pub fn log(&mut self, now_ms: u64, session: SessionId, reason: Reason, limit_bytes: i32) {
-        let Some(left_out) = self.admit(now_ms, session, reason) else { return };
-        let more = match left_out {
-            0 => String::new(),
-            count => format!(" ({count} more since the last such line)"),
-        };
+        let Some(more) = self.admit(now_ms, session, reason) else { return };
         warn!("A request of session {session} is refused: {}{more}", reason.text(limit_bytes));
     }
 
     /// Returns the number of refusals that were left out, if this one gets a line.
-    fn admit(&mut self, now_ms: u64, session: SessionId, reason: Reason) -> Option<u64> {
-        let logged = &mut self.0[reason as usize];
-        if now_ms >= logged.until_ms {
-            logged.until_ms = now_ms + INTERVAL_MS;
-            logged.sessions.clear();
+    fn admit(&mut self, now_ms: u64, session: SessionId, reason: Reason) -> Option<Suppressed> {
+        let Logged { limiter, sessions } = &mut self.0[reason as usize];
+        if !limiter.is_closed(now_ms) {
+            sessions.clear();
         }
-        if logged.sessions.len() == MOST_SESSIONS || logged.sessions.contains(&session) {
-            logged.left_out += 1;
+        if sessions.len() == MOST_SESSIONS || sessions.contains(&session) {
+            limiter.leave_out(1);
             return None;
         }
-        logged.sessions.push(session);
-        Some(std::mem::take(&mut logged.left_out))
+        sessions.push(session);
+        // The first session begins the interval, and the next few are named in spite of it.
+        if sessions.len() == 1 { limiter.pass(now_ms) } else { Some(limiter.exempt()) }
     }
 }
 
@@ -128,7 +123,8 @@ mod tests {
     #[test]
     fn a_few_sessions_are_named_once_in_an_interval_and_the_rest_is_counted() {
         let mut refusals = Refusals::default();
-        let mut admit = |now_ms, id, reason| refusals.admit(now_ms, SessionId(id), reason);
+        let mut admit =
+            |now_ms, id, reason| refusals.admit(now_ms, SessionId(id), reason).map(|more| more.0);
         let lines: Vec<_> =
             [1, 1, 1, 2, 3, 4, 5, 6, 1].map(|id| admit(7, id, Reason::Ephemerals)).into();
         assert_eq!(lines, [Some(0), None, None, Some(2), Some(0), Some(0), Some(0), None, None]);

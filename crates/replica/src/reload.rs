@@ -23,37 +23,27 @@ use oxkeeper_proto::{SessionId, Zxid, path};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::Tail;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 /// Why a server cannot be exported at this moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Busy {
     /// Requests are in flight.
+    #[error("requests of clients are still waiting for their answers")]
     Requests,
     /// Commits, outputs or items of an inbox have not been handled.
+    #[error("the server has not finished the work for committed transactions")]
     Work,
     /// Clients wait for a leader, or the leader is handing over.
+    #[error("the ensemble is changing its leader")]
     Election,
     /// The member's lease is not fresh.
+    #[error("no leader has confirmed this member lately")]
     OutOfTouch,
     /// A change of the ensemble is logged and not committed.
+    #[error("a reconfiguration of the ensemble is in progress")]
     Reconfiguration,
 }
-
-impl fmt::Display for Busy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Requests => "requests of clients are still waiting for their answers",
-            Self::Work => "the server has not finished the work for committed transactions",
-            Self::Election => "the ensemble is changing its leader",
-            Self::OutOfTouch => "no leader has confirmed this member lately",
-            Self::Reconfiguration => "a reconfiguration of the ensemble is in progress",
-        })
-    }
-}
-
-impl std::error::Error for Busy {}
 
 /// The longest pause that a session bears. Of several, the least one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -81,7 +81,7 @@ impl fmt::Debug for LoginModule {
 
 /// Why a file cannot be read. The text is Java's, except that it shows nothing that might be a
 /// password.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
     /// Something else stands there than what has to.
     Expected {
@@ -154,8 +154,6 @@ impl fmt::Display for JaasError {
         }
     }
 }
-
-impl std::error::Error for JaasError {}
 
 impl JaasFile {
     /// Returns the path that `java.security.auth.login.config` stands for.

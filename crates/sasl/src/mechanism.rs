@@ -1,7 +1,5 @@
 //! The interface of all mechanisms: both sides exchange tokens until the peer is authenticated.
 
-use std::fmt;
-
 /// The side that accepts the connection and authenticates the peer. It must not be called again
 /// after `Done` or a refusal.
 pub trait Acceptor: Send {
@@ -47,11 +45,16 @@ pub enum Initiative {
 }
 
 /// Why a login has failed: for the log, never for the peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The peer's token breaks the rules; the text says which.
+    #[error("the peer's token is malformed: {0}")]
     Malformed(&'static str),
     /// The peer's token is one of another mechanism.
+    #[error(
+        "the peer logs in with {theirs}, and our JAAS file asks for {ours}; both files must name \
+         the same kind of login module"
+    )]
     OtherMechanism {
         /// The peer's.
         theirs: &'static str,
@@ -59,10 +62,13 @@ pub enum Refusal {
         ours: &'static str,
     },
     /// There is no such user.
+    #[error("there is no user {0:?}; add the option user_NAME to the JAAS section")]
     UnknownUser(String),
     /// The password is wrong.
+    #[error("the password of {0:?} is wrong; both JAAS files must have the same one")]
     WrongPassword(String),
     /// The authorization id differs from the authentication id.
+    #[error("{name:?} may not act as {acts_as:?}")]
     ActsAsOther {
         /// The authentication id.
         name: String,
@@ -70,42 +76,15 @@ pub enum Refusal {
         acts_as: String,
     },
     /// The peer is authenticated, but not authorized.
+    #[error("{0:?} is not one of the members; its principal needs the host of its server line")]
     NotAdmitted(String),
     /// The server has not proven that it knows our password.
+    #[error("the server does not know our password")]
     UnprovenServer,
     /// What the Kerberos library says.
+    #[error("{0}")]
     Kerberos(String),
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(what) => write!(f, "the peer's token is malformed: {what}"),
-            Self::OtherMechanism { theirs, ours } => write!(
-                f,
-                "the peer logs in with {theirs}, and our JAAS file asks for {ours}; both files \
-                 must name the same kind of login module"
-            ),
-            Self::UnknownUser(user) => {
-                write!(f, "there is no user {user:?}; add the option user_NAME to the JAAS section")
-            }
-            Self::WrongPassword(user) => write!(
-                f,
-                "the password of {user:?} is wrong; both JAAS files must have the same one"
-            ),
-            Self::ActsAsOther { name, acts_as } => write!(f, "{name:?} may not act as {acts_as:?}"),
-            Self::NotAdmitted(name) => write!(
-                f,
-                "{name:?} is not one of the members; its principal needs the host of its server \
-                 line"
-            ),
-            Self::UnprovenServer => write!(f, "the server does not know our password"),
-            Self::Kerberos(text) => f.write_str(text),
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 pub(crate) const DIGEST: &str = "DIGEST-MD5";
 pub(crate) const KERBEROS: &str = "Kerberos";

@@ -31,36 +31,21 @@ impl<'a> Principal<'a> {
 }
 
 /// Why there is no id for a name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// No `service[/host]@REALM`.
+    #[error("{0:?} is no principal")]
     Malformed(String),
     /// No rule applies.
+    #[error("no rule of security.auth_to_local applies to {0:?}; add one for its realm")]
     NoRule(String),
     /// A rule asks for a group that is not there, or is too costly to match.
+    #[error(
+        "the rule of security.auth_to_local that applies to {0:?} asks for a group that it does \
+         not have, or backtracks too much; correct it"
+    )]
     BadRule(String),
 }
-
-impl fmt::Display for NameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(name) => write!(f, "{name:?} is no principal"),
-            Self::NoRule(name) => write!(
-                f,
-                "no rule of security.auth_to_local applies to {name:?}; add one for its realm"
-            ),
-            Self::BadRule(name) => {
-                write!(
-                    f,
-                    "the rule of security.auth_to_local that applies to {name:?} asks for a group \
-                     that it does not have, or backtracks too much; correct it"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for NameError {}
 
 /// The id of a principal to which no rule applies.
 ///
@@ -83,7 +68,7 @@ impl Unmapped {
 }
 
 /// The rules are malformed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct RulesError {
     /// The rule, or the text from where no rule begins.
     text: String,
@@ -97,8 +82,6 @@ impl fmt::Display for RulesError {
         self.cause.as_ref().map_or(Ok(()), |cause| write!(f, ": {cause}"))
     }
 }
-
-impl std::error::Error for RulesError {}
 
 #[derive(Debug)]
 enum Rule {

@@ -5,7 +5,6 @@
 //! their first message before it.
 
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
-use std::fmt;
 
 /// The magic number of every packet. No other message between servers begins with it.
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
@@ -54,33 +53,21 @@ fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
 }
 
 /// Why a link must be closed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// The peer does not log in, and has to.
+    /// The peer does not log in, and has to. The text is Java's.
+    #[error("Learner not trying to authenticate and authentication is required")]
     NoLogin,
     /// The bytes are no packet.
+    #[error("the peer has sent no packet of a login")]
     Malformed,
     /// The other side has refused us.
+    #[error("the peer has refused our login; its log says why")]
     RefusedByPeer,
     /// The peer cannot be authenticated, or is not authorized.
+    #[error("{0}")]
     Refused(Refusal),
 }
-
-impl fmt::Display for QuorumError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            // Java's text.
-            Self::NoLogin => {
-                f.write_str("Learner not trying to authenticate and authentication is required")
-            }
-            Self::Malformed => f.write_str("the peer has sent no packet of a login"),
-            Self::RefusedByPeer => f.write_str("the peer has refused our login; its log says why"),
-            Self::Refused(refusal) => write!(f, "{refusal}"),
-        }
-    }
-}
-
-impl std::error::Error for QuorumError {}
 
 /// How far a login is. The bytes that follow it stay in the buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]

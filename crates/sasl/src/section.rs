@@ -196,7 +196,7 @@ pub enum Login {
 }
 
 /// Why a section, or a part of it, cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SectionError {
     /// The file does not have it.
     Missing(String),
@@ -251,8 +251,6 @@ impl fmt::Display for SectionError {
         }
     }
 }
-
-impl std::error::Error for SectionError {}
 
 /// Users and passwords for DIGEST-MD5. The `Debug` form shows no password.
 #[derive(Clone, Default)]

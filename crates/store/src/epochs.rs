@@ -15,11 +15,12 @@ use crate::names;
 use crate::recovery::Damaged;
 use crate::standing::{EpochNumbers, Judgement, Record, StartFindings, judge};
 use crate::store::Logged;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const ACCEPTED: &str = "acceptedEpoch";
 const CURRENT: &str = "currentEpoch";
@@ -503,11 +504,11 @@ impl EpochFiles {
     }
 
     fn known(&self) -> MutexGuard<'_, EpochNumbers> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.known.lock())
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.changing.lock())
     }
 
     fn write_accepted(&self, epoch: i64) -> io::Result<()> {

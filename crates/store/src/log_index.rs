@@ -7,9 +7,10 @@
 
 use crate::integrity::{KeptFile, KnownLog};
 use crate::recovery::needed_from;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// One place in so many bytes of a log is noted.
 const STEP_BYTES: u64 = 4 << 20;
@@ -46,7 +47,7 @@ pub struct LogIndex(Arc<Mutex<Notes>>);
 
 impl LogIndex {
     fn lock(&self) -> MutexGuard<'_, Notes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.0.lock())
     }
 
     /// Whether a record at this offset is worth a place, if the last one of its log is there.

@@ -37,7 +37,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A damaged history, and what its owner can do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason} {remedy}")]
 pub struct Damaged {
     /// The damage, with file, offset and zxid.
     pub reason: String,
@@ -46,7 +47,7 @@ pub struct Damaged {
 }
 
 /// The reason why a directory was not opened.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A directory is missing and must not be created, or cannot be written.
     Directory(String),
@@ -60,12 +61,6 @@ pub enum OpenError {
     Io(PathBuf, io::Error),
 }
 
-impl fmt::Display for Damaged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.reason, self.remedy)
-    }
-}
-
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -76,9 +71,6 @@ impl fmt::Display for OpenError {
         }
     }
 }
-
-impl std::error::Error for Damaged {}
-impl std::error::Error for OpenError {}
 
 impl From<Damaged> for OpenError {
     fn from(damaged: Damaged) -> Self {

@@ -6,6 +6,7 @@
 //! The same seed gives the same outcome. Directories themselves are durable at once.
 
 use crate::disk::{Disk, DiskFile, Entry, FileRef, Lock, OpenMode};
+use oxkeeper_base::unpoisoned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -277,7 +278,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        unpoisoned(self.0.lock())
     }
 
     /// Makes only the failing fsync report its error, and not those of other handles.

@@ -20,7 +20,6 @@ use crate::disk::{DiskFile, DiskRef, OpenMode};
 use crate::names::Compression;
 use oxkeeper_proto::zxid::Zxid;
 use simd_adler32::Adler32;
-use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -81,16 +80,20 @@ pub struct SnapshotFile {
 }
 
 /// What is wrong with the frame around a snapshot's body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FramingError {
     /// The file does not begin with the magic.
+    #[error("it does not begin with ZKSN")]
     NoMagic,
     /// The last bytes are no valid sections, in any of the possible layouts.
+    #[error("its checksum does not fit, or it is cut short")]
     NoValidEnd,
     /// The file ends within the sections after the body.
+    #[error("it is cut short behind the nodes")]
     Truncated,
     /// A seal has the wrong checksum.
+    #[error("its checksum is {stored:#x} and should be {actual:#x}")]
     Checksum {
         /// The checksum in the seal.
         stored: i64,
@@ -98,33 +101,18 @@ pub enum FramingError {
         actual: u32,
     },
     /// A seal lacks its terminator.
+    #[error("a seal does not end with \"/\"")]
     UnterminatedSeal,
     /// A digest in text form has a negative length.
+    #[error("its digest has no text")]
     NoDigestText,
     /// A digest in text form is not a hexadecimal number.
+    #[error("its digest is not a number")]
     DigestNotANumber,
     /// This many bytes follow the last seal.
+    #[error("{0} bytes follow its last seal")]
     TrailingBytes(usize),
 }
-
-impl fmt::Display for FramingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoMagic => f.write_str("it does not begin with ZKSN"),
-            Self::NoValidEnd => f.write_str("its checksum does not fit, or it is cut short"),
-            Self::Truncated => f.write_str("it is cut short behind the nodes"),
-            Self::Checksum { stored, actual } => {
-                write!(f, "its checksum is {stored:#x} and should be {actual:#x}")
-            }
-            Self::UnterminatedSeal => f.write_str("a seal does not end with \"/\""),
-            Self::NoDigestText => f.write_str("its digest has no text"),
-            Self::DigestNotANumber => f.write_str("its digest is not a number"),
-            Self::TrailingBytes(count) => write!(f, "{count} bytes follow its last seal"),
-        }
-    }
-}
-
-impl std::error::Error for FramingError {}
 
 impl From<FramingError> for io::Error {
     fn from(error: FramingError) -> Self {

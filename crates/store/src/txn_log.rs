@@ -19,11 +19,11 @@ use crate::log_format::{
 };
 use crate::log_index::{LogIndex, Waypoint};
 use crate::names;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use zero_ahead::{Frontier, Next};
 
@@ -58,38 +58,23 @@ impl Default for LogOptions {
 }
 
 /// The reason why a batch was not appended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The disk is full. Nothing of the batch is in the log, what was appended before is intact,
     /// and the batch may be tried again.
+    #[error("no space left for the transaction log")]
     NoSpace,
     /// The log is in doubt. The process must end without writing anything more.
+    #[error("{0}")]
     Fatal(String),
 }
 
 /// The reason why an fsync has failed. The process must end without writing anything more: a second
 /// fsync would succeed and prove nothing, since the system has forgotten the pages that it could
 /// not write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct SyncError(pub String);
-
-impl fmt::Display for AppendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoSpace => f.write_str("no space left for the transaction log"),
-            Self::Fatal(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl fmt::Display for SyncError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for AppendError {}
-impl std::error::Error for SyncError {}
 
 impl From<SyncError> for AppendError {
     fn from(error: SyncError) -> Self {
@@ -195,8 +180,8 @@ struct Current {
     is_to_be_recorded: bool,
 }
 
-fn unpoisoned<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    unpoisoned(mutex.lock())
 }
 
 impl TxnLog {
@@ -391,7 +376,7 @@ impl TxnLog {
         let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
         let end = current.position + bytes;
         // Claim the range before writing, so that the helper cannot put zeros over these records.
-        unpoisoned(&current.frontier).written = end;
+        lock(&current.frontier).written = end;
         let mut write = || -> io::Result<()> {
             if size > current.size {
                 current.file.set_size(size)?;
@@ -429,7 +414,7 @@ impl TxnLog {
                 // next attempt begins at the same offset over zeros.
                 let position = current.position;
                 let size = current.size;
-                let mut frontier = unpoisoned(&current.frontier);
+                let mut frontier = lock(&current.frontier);
                 // The cut must be durable. The zxids of these records will be given out again
                 // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
                 let cut = current
@@ -595,7 +580,7 @@ impl TxnLog {
         // after a crash in the other order it would trust records that are only in the page cache.
         // Without the mark, the next start is merely slower.
         self.sync()?;
-        if matches!(*unpoisoned(&self.next), Next::Ready { .. }) {
+        if matches!(*lock(&self.next), Next::Ready { .. }) {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
         }

@@ -9,11 +9,12 @@ use crate::own::{Choice, Keys};
 use crate::revocation::Revocations;
 use crate::session::{PortMode, Session};
 use crate::trust::{Anchors, Trust};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::pki_types::ServerName;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 /// Which side of connections a context is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,16 +114,16 @@ impl Context {
     /// As [`Self::reload`], at a time in seconds since 1970.
     pub fn reload_at(&self, now: i64) -> Reload {
         let (options, side) = (&self.options, self.side);
-        let mut stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stores = unpoisoned(self.stores.lock());
         let outcomes = stores.refresh(options, side, now);
-        *self.problems.lock().unwrap_or_else(PoisonError::into_inner) = stores.problems();
+        *unpoisoned(self.problems.lock()) = stores.problems();
         let mut result = Reload::Unchanged;
         // A new configuration ends all sessions that can be resumed, so it is not made in vain.
         if outcomes.iter().any(|outcome| matches!(outcome, Reload::Done))
             || stores.choice(side, now) != self.current().choice
         {
             result = stores.current(options, side, now).map_or_else(Reload::Failed, |new| {
-                *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+                *unpoisoned(self.current.write()) = Arc::new(new);
                 Reload::Done
             });
         }
@@ -151,7 +152,7 @@ impl Context {
 
     /// Why files could not be used at the last [`reload`](Self::reload). Reads no file.
     pub fn problems(&self) -> Vec<OptionError> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        unpoisoned(self.problems.lock()).clone()
     }
 
     /// Which side of connections it is for.
@@ -168,7 +169,7 @@ impl Context {
     /// Says that our own certificate should have one of these names, of which the first one is the
     /// host.
     pub fn expect_own_host(&self, names: Vec<String>) {
-        self.own_hosts.lock().unwrap_or_else(PoisonError::into_inner).push(names);
+        unpoisoned(self.own_hosts.lock()).push(names);
     }
 
     /// Our own certificates, and those of the members that were dialled, which do not name their
@@ -177,9 +178,9 @@ impl Context {
         if !self.options.reports_names {
             return Vec::new();
         }
-        let mut found = self.of_peers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut found = unpoisoned(self.of_peers.lock()).clone();
         let current = self.current();
-        for names in self.own_hosts.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for names in unpoisoned(self.own_hosts.lock()).iter() {
             let mut own = current.own.iter().map(|chain| &chain[0]);
             let other = own.find(|own| !names.iter().any(|name| own.names_host(name)));
             found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
@@ -232,7 +233,7 @@ impl Context {
     }
 
     fn current(&self) -> Arc<Current> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        unpoisoned(self.current.read()).clone()
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 pub(crate) const KEYS: &str = "use RSA from 2048 bits, P-256, P-384, P-521 or Ed25519";
 
 /// An option that cannot be honoured, on one line: option, file, cause, remedy. No secret is in it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub struct OptionError {
     /// The option's full name, `ssl.quorum.keyStore.location`.
     pub option: String,
@@ -121,5 +121,3 @@ impl fmt::Display for OptionError {
         }
     }
 }
-
-impl std::error::Error for OptionError {}

@@ -6,6 +6,7 @@ use crate::detect::{FirstBytes, first_bytes};
 use crate::lifetime::{Date, now};
 use crate::records::{Keys, Records};
 use crate::trust::Trust;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
@@ -15,7 +16,7 @@ use rustls::unbuffered::{
 };
 use rustls::{CertificateError, ClientConfig, CommonState, PeerIncompatible, ServerConfig};
 use std::fmt;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 /// An incomplete record and the parts of a handshake message before it are shorter than this,
 /// however they are cut.
@@ -52,7 +53,7 @@ pub enum Phase {
 }
 
 /// Why a connection has to be closed. What is in `unsent` should be sent before: it tells the peer.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum SessionError {
     /// The peer speaks no TLS, and this port takes nothing else.
     NotTls,
@@ -126,8 +127,6 @@ impl fmt::Display for SessionError {
         }
     }
 }
-
-impl std::error::Error for SessionError {}
 
 enum Machine {
     Server(UnbufferedServerConnection),
@@ -435,7 +434,7 @@ impl Session {
                 Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
             };
         };
-        let mut misfits = misfits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut misfits = unpoisoned(misfits.lock());
         match names.first() {
             Some(host) if fits => misfits.remove(host),
             Some(host) => misfits.insert(host.clone(), peer.subject()),

@@ -1,8 +1,6 @@
 //! Finds the end of a snapshot's body while it arrives, since leaders send it without its length.
 //! [`crate::snapshot`] reads the content.
 
-use std::fmt;
-
 /// The parts of the body. Numbers count the items that are left, including the present one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
@@ -31,16 +29,9 @@ enum Part {
 }
 
 /// The bytes are not the body of a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("what came is not the body of a snapshot")]
 pub struct NoBody;
-
-impl fmt::Display for NoBody {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("what came is not the body of a snapshot")
-    }
-}
-
-impl std::error::Error for NoBody {}
 
 const SESSION_BYTES: u64 = 12;
 const ACL_HEAD_BYTES: u64 = 12;

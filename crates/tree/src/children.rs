@@ -15,8 +15,9 @@
 use crate::plan::NodeId;
 use crate::shared::{Shared, SharedCache};
 use crate::tree::Tree;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Write as _, java_string};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Binary logarithm of [`CHUNK_BYTES`].
 const CHUNK_BITS: u32 = 13;
@@ -88,12 +89,12 @@ struct Cached<T>(Mutex<T>);
 
 impl<T> Cached<T> {
     fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.0.lock())
     }
 
     #[inline]
     fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.0.get_mut())
     }
 }
 

@@ -7,7 +7,8 @@
 //!
 //! If all ids are known in advance, a [`TableBuilder`] fills the table with fewer cache misses.
 
-use std::sync::{Mutex, OnceLock, PoisonError};
+use oxkeeper_base::unpoisoned;
+use std::sync::{Mutex, OnceLock};
 
 const BUCKETS: usize = 64;
 const PLACES: usize = 10;
@@ -403,7 +404,7 @@ impl TableBuilder {
         let next = Mutex::new(self.groups.chunks_mut(groups_in_part).zip(&built));
         let work = || {
             // The lock is free again while a part is built.
-            let take = || next.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let take = || unpoisoned(next.lock()).next();
             while let Some((groups, part)) = take() {
                 part.get_or_init(|| Part::build(groups, depth, (1 << depth) / parts, &is_same));
             }

@@ -18,16 +18,9 @@ const COUNT_HARD_LIMIT: &str = "countHardLimit";
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 
 /// A text is not the content of a quota's node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a part that is not key=number")]
 pub struct StatsTrackError;
-
-impl fmt::Display for StatsTrackError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a part that is not key=number")
-    }
-}
-
-impl std::error::Error for StatsTrackError {}
 
 /// The content of a quota's node: limits or usage. Missing numbers read as -1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -34,44 +34,30 @@ use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclEntry, AclList, Reader, Record as _, java_string};
-use std::fmt;
 use std::io;
 
 /// Why a body cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The source has failed, or ended too early.
+    #[error("{0}")]
     Io(io::Error),
     /// A length or count is invalid: what it is of, and its value.
+    #[error("a {0} of {1}")]
     Length(&'static str, i32),
     /// The first node is not the root.
+    #[error("the first node is not the root")]
     NoRoot,
     /// A path is invalid or occurs twice.
+    #[error("invalid or duplicate path {0:?}")]
     BadPath(String),
     /// A node comes before its parent.
+    #[error("Invalid Datatree, unable to find parent of path {0}")]
     NoParent(String),
     /// The owner of a node, given here, has an unknown extended type.
+    #[error("Invalid ephemeralOwner. [{1:x}] of {0}")]
     UnknownOwner(String, i64),
 }
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LoadError::Io(error) => error.fmt(f),
-            LoadError::Length(what, length) => write!(f, "a {what} of {length}"),
-            LoadError::NoRoot => write!(f, "the first node is not the root"),
-            LoadError::BadPath(path) => write!(f, "invalid or duplicate path {path:?}"),
-            LoadError::NoParent(path) => {
-                write!(f, "Invalid Datatree, unable to find parent of path {path}")
-            }
-            LoadError::UnknownOwner(path, owner) => {
-                write!(f, "Invalid ephemeralOwner. [{owner:x}] of {path}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
 
 impl From<io::Error> for LoadError {
     fn from(error: io::Error) -> Self {

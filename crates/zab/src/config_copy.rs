@@ -11,7 +11,6 @@
 
 use crate::config::{Config, ConfigError};
 use crate::quorum::Sid;
-use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
@@ -51,34 +50,25 @@ pub struct KnownConfigs {
 }
 
 /// Why the text of a [`ConfigCopy`] cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DamagedCopy {
     /// It ends before its checksum.
+    #[error("it breaks off")]
     Truncated,
     /// Its checksum does not match.
+    #[error("its checksum is wrong")]
     WrongChecksum,
     /// The list of superseded files is missing.
+    #[error("it has no list of files")]
     NoFileList,
     /// An entry of that list is no number.
+    #[error("{0}")]
     BadFileList(ParseIntError),
     /// A configuration in it is invalid.
+    #[error("{0}")]
     BadConfig(ConfigError),
 }
-
-impl fmt::Display for DamagedCopy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated => f.write_str("it breaks off"),
-            Self::WrongChecksum => f.write_str("its checksum is wrong"),
-            Self::NoFileList => f.write_str("it has no list of files"),
-            Self::BadFileList(error) => error.fmt(f),
-            Self::BadConfig(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for DamagedCopy {}
 
 /// Reads what [`ConfigCopy::to_text`] has written.
 impl FromStr for ConfigCopy {

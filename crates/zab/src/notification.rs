@@ -10,7 +10,6 @@ use crate::quorum::Sid;
 use crate::vote::PeerState;
 use bytes::{BufMut, Bytes, BytesMut};
 use oxkeeper_proto::java_string;
-use std::fmt;
 
 /// The longest notification that a connection may announce.
 pub const MAX_MESSAGE_BYTES: usize = 512 * 1024;
@@ -29,16 +28,9 @@ const NOTIFICATION_VERSION: i32 = 2;
 const HEAD_BYTES: usize = 44;
 
 /// The reason why a message is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct WireError(pub String);
-
-impl fmt::Display for WireError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for WireError {}
 
 /// A server's vote and state.
 #[derive(Clone, Debug, PartialEq, Eq)]

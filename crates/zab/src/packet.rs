@@ -107,23 +107,12 @@ pub struct Packet {
 
 /// The reason why bytes are not a packet. The link must be closed, since the next packet cannot be
 /// found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PacketError {
     /// A length or count is negative or too large.
+    #[error("unreasonable length {0} in a quorum packet")]
     UnreasonableLength(i32),
 }
-
-impl fmt::Display for PacketError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            PacketError::UnreasonableLength(length) => {
-                write!(f, "unreasonable length {length} in a quorum packet")
-            }
-        }
-    }
-}
-
-impl std::error::Error for PacketError {}
 
 /// The bytes of the kind and the zxid.
 const HEAD_LENGTH: usize = 12;

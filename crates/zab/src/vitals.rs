@@ -19,9 +19,10 @@ use crate::lease::{Lease, Outage, UNLIMITED, Whereabouts};
 use crate::quorum::{Quorum, Sid};
 use crate::silence::HEARTBEAT_MS;
 use grants::Grants;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// An observer that takes no lease counts as present for so long after it was last reported,
 /// milliseconds.
@@ -101,7 +102,7 @@ impl Vitals {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.0.lock())
     }
 
     /// Returns the member's lease for one more thread that serves clients.

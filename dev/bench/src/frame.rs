@@ -1,8 +1,6 @@
 //! Encodes the requests of the client protocol and parses the headers of replies. Records are
 //! written field by field, big-endian.
 
-use std::fmt;
-
 /// Offset of the xid in a request frame, after the length.
 pub const XID_OFFSET: usize = 4;
 /// The xid of watch events.
@@ -204,16 +202,9 @@ impl Reply {
 }
 
 /// The error for bytes that cannot be a reply.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a reply frame of length {0}")]
 pub struct BadFrame(pub i32);
-
-impl fmt::Display for BadFrame {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "a reply frame of length {}", self.0)
-    }
-}
-
-impl std::error::Error for BadFrame {}
 
 impl From<BadFrame> for std::io::Error {
     fn from(error: BadFrame) -> Self {

@@ -7,7 +7,8 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
 use log::warn;
-use oxkeeper_replica::front::{LogGate, LoginStep};
+use oxkeeper_base::log_limiter::LogLimiter;
+use oxkeeper_replica::front::LoginStep;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
@@ -45,7 +46,7 @@ pub fn start(
 }
 
 fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
-    let mut gate = LogGate::default();
+    let mut gate: LogLimiter = LogLimiter::default();
     // The lock is held while waiting, and not during a step.
     while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
         step.run();

@@ -35,6 +35,7 @@ use crate::system::clock;
 use crate::tls::{FirstBytes, first_bytes};
 use log::{debug, info, warn};
 use outputs::Outputs;
+use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_monitor::four_letter::{Command, JavaAddress};
 use oxkeeper_monitor::metrics::{
     Counter, Lasting, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
@@ -43,7 +44,7 @@ use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
 use oxkeeper_net::{Prefix, ReadOutcome};
 use oxkeeper_proto::SessionId;
-use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, LogGate, Outlets, Sizes};
+use oxkeeper_replica::front::{AnsweredRun, Flow, Front, FrontStats, Outlets, Sizes};
 use oxkeeper_replica::request::Now;
 use ready::Ready;
 use std::collections::VecDeque;
@@ -118,8 +119,8 @@ pub struct Reactor {
     writers: Vec<(u32, u64)>,
     /// The last client that has used up a slice, and when.
     last_heavy: Option<(SessionId, SocketAddr, u64)>,
-    slow_gate: LogGate,
-    crowd_gate: LogGate,
+    slow_gate: LogLimiter,
+    crowd_gate: LogLimiter,
     deadlines: Deadlines,
     /// When the front wants to be called, see [`Front::next_timer_ms`].
     front_timer_ms: Option<u64>,
@@ -173,8 +174,8 @@ impl Reactor {
             stopwatch: Stopwatch::default(),
             writers: Vec::new(),
             last_heavy: None,
-            slow_gate: LogGate::default(),
-            crowd_gate: LogGate::default(),
+            slow_gate: LogLimiter::default(),
+            crowd_gate: LogLimiter::default(),
             deadlines: Deadlines::default(),
             front_timer_ms: None,
             lingering: VecDeque::new(),

@@ -39,7 +39,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{
-    Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
+    Arc, Mutex, MutexGuard, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc,
 };
 use std::thread::Thread;
 
@@ -223,8 +223,7 @@ impl Dispatcher {
     #[track_caller]
     pub fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
         assert_without_tree();
-        let wait =
-            || self.waiters.wait(|| self.tree.read()).unwrap_or_else(PoisonError::into_inner);
+        let wait = || unpoisoned(self.waiters.wait(|| self.tree.read()));
         TreeGuard::new(self.tree.try_read().ok().unwrap_or_else(wait))
     }
 
@@ -232,7 +231,7 @@ impl Dispatcher {
     pub fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
         assert_without_tree();
         self.waiting_writers.fetch_add(1, Ordering::Relaxed);
-        let tree = self.waiters.wait(|| self.tree.write()).unwrap_or_else(PoisonError::into_inner);
+        let tree = unpoisoned(self.waiters.wait(|| self.tree.write()));
         self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
         TreeGuard::new(tree)
     }

@@ -5,6 +5,7 @@ use crate::operator::https;
 use crate::operator::ports::{METRICS, SECURE_METRICS, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
 use crate::tls::PortMode;
 use log::info;
 use oxkeeper_config::{MetricsProvider, ServerConfig};
@@ -13,7 +14,7 @@ use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::metrics::prometheus;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 /// Idle connections are closed after this time.
@@ -93,13 +94,12 @@ impl MetricsServer {
 
     /// Shows the metrics of this server from now on.
     pub fn attach(&self, dispatcher: &Arc<Dispatcher>) {
-        *self.views.write().unwrap_or_else(PoisonError::into_inner) =
-            Some(Arc::new(Views::new(dispatcher.clone())));
+        *unpoisoned(self.views.write()) = Some(Arc::new(Views::new(dispatcher.clone())));
     }
 
     /// Shows only metrics of the process from now on.
     pub fn detach(&self) {
-        *self.views.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *unpoisoned(self.views.write()) = None;
     }
 }
 
@@ -113,7 +113,7 @@ impl Handler for MetricsServer {
         if request.path != "/metrics" {
             return Response::failure(404, "Metrics are at <a href=\"/metrics\">/metrics</a>.");
         }
-        let views = self.views.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let views = unpoisoned(self.views.read()).clone();
         let families = match views {
             Some(views) => views.families(self.process_info),
             None if self.process_info => prometheus::process(),

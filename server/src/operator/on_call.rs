@@ -159,15 +159,8 @@ fn desk<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> boo
     Box::new(move |item| queue.try_send(Some(item)).is_ok())
 }
 
-/// Reads a session id: hexadecimal as in logs and the Stat, or decimal as below `/commands`.
 fn session_of(text: &str) -> Option<SessionId> {
-    let text = text.trim();
-    let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok().map(u64::cast_signed);
-    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-        Some(digits) => hexadecimal(digits),
-        None => text.parse().ok().or_else(|| hexadecimal(text)),
-    };
-    number.map(SessionId).filter(|session| *session != SessionId::NONE)
+    text.parse().ok().filter(|session| *session != SessionId::NONE)
 }
 
 fn parse_session(text: &str) -> Result<SessionId, Refusal> {
@@ -188,28 +181,4 @@ pub fn shortened(text: &str, most_characters: usize) -> String {
 /// Returns the elements of a JSON array, and none for any other value.
 fn elements(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn session_ids_are_read_as_all_tools_print_them() {
-        for (text, expected) in [
-            ("0x100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
-            (" 0X100000A2B3C0001\r\n", Some(0x0100_000a_2b3c_0001)),
-            ("100000a2b3c0001", Some(0x0100_000a_2b3c_0001)),
-            ("72057594037927937", Some(0x0100_0000_0000_0001)),
-            ("0xff00000000000001", Some(-0x00ff_ffff_ffff_ffff)),
-            ("-72057594037927935", Some(-0x00ff_ffff_ffff_ffff)),
-            ("0x0", None),
-            ("", None),
-            ("0x", None),
-            ("/lock", None),
-            ("0x10000000000000000", None),
-        ] {
-            assert_eq!(session_of(text), expected.map(SessionId), "{text:?}");
-        }
-    }
 }

@@ -14,10 +14,9 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_zab::packet::LearnerInfo;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
 use std::collections::VecDeque;
-use std::fmt;
 use std::io::{self, Read};
 use std::net::SocketAddr;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A learner with a longer queue is disconnected: it will be synchronised from the files when it
@@ -133,17 +132,10 @@ impl PacketQueue {
 }
 
 /// A learner cannot continue from its snapshot, which contains a reconfiguration.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[error("the members have changed while a snapshot was taken for it")]
 pub struct MembersChanged;
-
-impl fmt::Display for MembersChanged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the members have changed while a snapshot was taken for it")
-    }
-}
-
-impl std::error::Error for MembersChanged {}
 
 impl Link {
     /// `tracked_packets` is the length of the history that is logged at the end of the link, if
@@ -365,7 +357,7 @@ impl Link {
         }
         state.has_waiter = true;
         let woken = self.writable.wait_timeout(state, SYNC_CHECK_INTERVAL);
-        woken.unwrap_or_else(PoisonError::into_inner).0.has_waiter = false;
+        unpoisoned(woken).0.has_waiter = false;
         false
     }
 

@@ -6,6 +6,7 @@
 
 use super::link::Link;
 use super::progress::{Progress, progress_packet};
+use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_ledger::{
     Means, Received, Served, SnapshotStream, SyncError, WaitForRoom, synchronise_within,
@@ -17,7 +18,7 @@ use oxkeeper_store::Store;
 use oxkeeper_zab::{ConfigStep, LinkId, Packet, PacketKind, PeerStep, SyncJob, SyncPlan};
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// A synchronisation tries this often, at this interval, to find transactions in the log that are
@@ -75,7 +76,7 @@ impl Links {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<LinkId, Arc<Link>>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.links.lock())
     }
 
     pub fn insert(&self, link: Arc<Link>) {

@@ -2,13 +2,14 @@
 //! the last known addresses are used, as in Java, so that an ensemble can elect and follow a leader
 //! without one. An answer that arrives later and differs is reported, too.
 
+use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_zab::HostPort;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -94,7 +95,7 @@ impl<K: Copy + Send + 'static> Lookups<K> {
 }
 
 fn names() -> MutexGuard<'static, Names> {
-    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(NAMES.lock())
 }
 
 /// Looks a name up. The first lookup of a name may block for long.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::Sid;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 /// The size of a part of an answer, and the usual bound of a question. TCP sends as much without
@@ -270,7 +270,7 @@ impl Members {
     fn wait(&self, id: u64) -> BTreeMap<Sid, Letter> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
         let waited = self.0.questions.arrived.wait_timeout_while(self.state(), RETRY, has_none);
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (mut state, _) = unpoisoned(waited);
         state.open.insert(id, BTreeMap::new()).unwrap_or_default()
     }
 }

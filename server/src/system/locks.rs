@@ -10,8 +10,9 @@ use crate::system::holds::{Lock, Timed};
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+pub use oxkeeper_base::unpoisoned;
 
 thread_local! {
     static HOLDS_TREE: Cell<bool> = const { Cell::new(false) };
@@ -99,14 +100,6 @@ impl Waiters {
             }
         }
     }
-}
-
-/// Returns the guard of a mutex. A panic ends the process (the release profile aborts), so
-/// poisoning protects nothing.
-pub fn unpoisoned<'a, T>(
-    result: Result<MutexGuard<'a, T>, PoisonError<MutexGuard<'a, T>>>,
-) -> MutexGuard<'a, T> {
-    result.unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(all(test, debug_assertions))]

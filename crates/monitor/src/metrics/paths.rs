@@ -7,11 +7,12 @@
 //! single child has most of them. Under load only one of several requests is sampled, so figures
 //! are accurate to a few percent.
 
+use oxkeeper_base::unpoisoned;
 use oxkeeper_replica::meter::PathUse;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Paths in a window. Finding the lowest count takes some hundreds of nanoseconds.
 const PLACES: usize = 256;
@@ -187,7 +188,7 @@ impl BusyPaths {
     }
 
     fn windows_at(&self, now_ms: u64) -> MutexGuard<'_, Windows> {
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = unpoisoned(self.windows.lock());
         let lasted_ms = now_ms.saturating_sub(windows.began_ms);
         if lasted_ms >= WINDOW_MS {
             // After a long silence both windows are outdated.

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use super::histogram::Distribution;
@@ -16,6 +16,7 @@ use super::registry::{Distributions, Metrics, Reading, Stage, SummaryReading};
 use super::report::GaugeValues;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
 use crate::health::{Headroom, Health, Kind, Limit, Serving, Severity};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_replica::core::CoreCounts;
 use oxkeeper_zab::ElectionCause;
 
@@ -190,7 +191,7 @@ impl Exporter {
     /// Returns the distributions at the beginning of the present window, and keeps `current` for
     /// later ones.
     fn earlier(&self, current: &Distributions, now: Instant) -> Distributions {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = unpoisoned(self.past.lock());
         // Of the outdated ones the latest stays, so that the window is never too short.
         while past.get(1).is_some_and(|(at, _)| now.saturating_duration_since(*at) >= WINDOW) {
             past.pop_front();

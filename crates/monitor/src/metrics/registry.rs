@@ -11,12 +11,13 @@ mod recorder;
 pub use reading::{Distributions, Reading, ResponseSizes, SummaryReading};
 pub use recorder::{Batch, Recorder};
 
+use oxkeeper_base::unpoisoned;
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::iter::once;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use super::histogram::{Distribution, Histogram, Merged};
 use super::number::average;
@@ -488,7 +489,7 @@ fn bump(cell: &AtomicU64, amount: u64) {
 
 /// Ignores poisoning: each value is a number that is valid by itself.
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(mutex.lock())
 }
 
 #[cfg(test)]

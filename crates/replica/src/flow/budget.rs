@@ -1,11 +1,12 @@
 //! The server's memory budget for pending output (`oxkeeper.maxUnsentBytes`), which all fronts
 //! share. It counts the memory that would be freed if all output were sent.
 
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_tree::shared::{Account, Shared, SharedCache};
 use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 const DEFAULT_BYTES: usize = 64 << 20;
 /// In a container the default is at most this fraction of the memory, with this minimum.
@@ -121,14 +122,13 @@ impl Budget {
 
     /// Returns since when the budget has been exceeded, if it still is.
     pub fn exceeded_since_ms(&self, now_ms: u64) -> Option<u64> {
-        let (first_ms, last_ms) =
-            (*self.overrun_ms.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let (first_ms, last_ms) = (*unpoisoned(self.overrun_ms.lock()))?;
         (now_ms < last_ms + MAX_DIP_MS).then_some(first_ms)
     }
 
     pub(super) fn note_exceeded(&self, now_ms: u64) {
         let first_ms = self.exceeded_since_ms(now_ms).unwrap_or(now_ms);
-        *self.overrun_ms.lock().unwrap_or_else(PoisonError::into_inner) = Some((first_ms, now_ms));
+        *unpoisoned(self.overrun_ms.lock()) = Some((first_ms, now_ms));
     }
 
     pub(super) fn scaled(&self, bytes: usize) -> usize {
@@ -157,7 +157,7 @@ impl Budget {
     /// Returns a copy of `bytes`, which all connections with the same pending bytes share.
     pub(crate) fn intern(&self, bytes: &[u8]) -> Shared {
         let hash = Seeded::default().hash_one(bytes);
-        let mut interned = self.interned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut interned = unpoisoned(self.interned.lock());
         if interned.len() == interned.capacity() {
             interned.retain(|_, cache| !cache.is_empty());
             // Room for as many again, so that sweeping takes constant time per call.

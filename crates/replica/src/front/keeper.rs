@@ -4,11 +4,12 @@
 //! ClickHouse reads the flags once for each connection, so only a new connection can teach it that
 //! a flag is gone.
 
-use super::{Context, Front, LogGate, Outlets, Stage};
+use super::{Context, Front, Outlets, Stage};
 use crate::java_address::JavaAddress;
 use crate::keeper::{Dialect, MAX_MULTI_READ_BYTES, has_real_flags};
 use crate::request::KeeperWrite;
 use log::{info, warn};
+use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record as _};
@@ -27,7 +28,7 @@ const FIRST_WITHOUT_FALLBACK: i32 = 11;
 pub(super) struct Keeper {
     dialect: Arc<Dialect>,
     /// One for each of [`VERSIONS`], and one for all others.
-    gates: [LogGate; VERSIONS.len() + 1],
+    gates: [LogLimiter; VERSIONS.len() + 1],
 }
 
 impl Front {

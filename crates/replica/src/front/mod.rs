@@ -25,7 +25,6 @@ mod handshake;
 mod keeper;
 mod leases;
 mod liveness;
-mod log_gate;
 mod long_frames;
 mod on_call;
 mod reloading;
@@ -38,7 +37,6 @@ mod waiting;
 pub mod witness;
 
 pub use authentication::LoginStep;
-pub use log_gate::{LeftOut, LogGate};
 pub use long_frames::LongFrame;
 pub use on_call::{Inquiry, closer, is_closer};
 pub use slow::SlowRequest;
@@ -60,6 +58,7 @@ use core::net::SocketAddr;
 use events::Runs;
 use leases::LeaseView;
 use oxkeeper_auth::Schemes;
+use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::SessionId;
 use oxkeeper_tree::{Near, Tree};
 use std::cell::RefCell;
@@ -186,12 +185,12 @@ struct Scratch {
 /// The gates of the log lines for refusals that ZooKeeper does not make.
 #[derive(Default)]
 struct Gates {
-    multi_read: LogGate,
-    frame: LogGate,
-    identities: LogGate,
-    out_of_touch: LogGate,
-    lease: LogGate,
-    eviction: LogGate,
+    multi_read: LogLimiter,
+    frame: LogLimiter,
+    identities: LogLimiter,
+    out_of_touch: LogLimiter,
+    lease: LogLimiter,
+    eviction: LogLimiter,
 }
 
 /// What the handler of a request needs besides the front.

@@ -7,6 +7,7 @@ use crate::frame::{self, Gap};
 use crate::inbox::{Answered, Item, Service};
 use crate::read::gap_bytes;
 use crate::request::{ConnId, Now};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{OpCode, SessionId};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
@@ -20,10 +21,7 @@ impl Front {
     /// holds the tree for reading.
     pub fn drain(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         let mut inbox = std::mem::take(&mut self.scratch.spare);
-        std::mem::swap(
-            &mut inbox,
-            &mut self.shared.inbox.lock().expect("no holder of an inbox panics"),
-        );
+        std::mem::swap(&mut inbox, &mut unpoisoned(self.shared.inbox.lock()));
         for item in inbox.items.drain(..) {
             self.deliver(now, item, &inbox.bytes, &mut inbox.gaps, outlets);
         }

@@ -3,6 +3,7 @@
 use super::Front;
 use crate::flow::{Wait, forecast};
 use core::net::SocketAddr;
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_proto::{OpCode, SessionId};
 
 /// Longer paths are cut off.
@@ -60,8 +61,8 @@ impl Front {
         forecast::operations(op, request, |_, part| {
             if path.is_empty() {
                 // The path is unchecked, and a line break in it would forge a line of the log.
-                let shown = |c: char| if c.is_control() { '?' } else { c };
-                path = part.chars().take(LONGEST_PATH_CHARS).map(shown).collect();
+                let start: String = part.chars().take(LONGEST_PATH_CHARS).collect();
+                path = Escaped::new(start, Notation::Placeholder('?')).to_string();
             }
         });
         let connection = &self.connections[slot as usize];

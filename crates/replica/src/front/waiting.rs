@@ -6,6 +6,7 @@ use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::{ConnId, Now};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::records::ConnectRequest;
 use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
@@ -119,12 +120,7 @@ impl Front {
             }
             count += 1;
             if count == LET_IN_AT_ONCE {
-                self.shared
-                    .inbox
-                    .lock()
-                    .expect("no holder of an inbox panics")
-                    .items
-                    .push(Item::LetIn);
+                unpoisoned(self.shared.inbox.lock()).items.push(Item::LetIn);
                 return;
             }
         }

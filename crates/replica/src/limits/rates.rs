@@ -6,11 +6,12 @@
 
 use core::net::IpAddr;
 use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
 use std::fmt;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 const NS_PER_MS: u64 = 1_000_000;
 const NS_PER_S: u64 = 1000 * NS_PER_MS;
@@ -197,7 +198,7 @@ impl Rates {
     }
 
     fn lock(&self) -> MutexGuard<'_, RuleSet> {
-        self.rules.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.rules.lock())
     }
 }
 

@@ -11,7 +11,6 @@ use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::shared::Shared;
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_zab::Tenure;
-use std::fmt;
 
 /// The version that this release writes.
 pub const VERSION: u32 = 2;
@@ -25,34 +24,24 @@ pub fn understands(version: u32) -> bool {
 }
 
 /// Why bytes are not a [`State`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// They do not begin like one.
+    #[error("the bytes are not the state of a reload")]
     Foreign,
     /// They have a version that this release does not read.
+    #[error(
+        "the state has version {0} and this program reads up to {VERSION}: restart the server \
+         instead of reloading it"
+    )]
     Version(u32),
     /// They end too early.
+    #[error("the state ends too early")]
     Truncated,
     /// This part has an impossible value.
+    #[error("the state has an invalid {0}")]
     Invalid(&'static str),
 }
-
-impl fmt::Display for FormatError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Foreign => f.write_str("the bytes are not the state of a reload"),
-            Self::Version(version) => write!(
-                f,
-                "the state has version {version} and this program reads up to {VERSION}: \
-                 restart the server instead of reloading it"
-            ),
-            Self::Truncated => f.write_str("the state ends too early"),
-            Self::Invalid(part) => write!(f, "the state has an invalid {part}"),
-        }
-    }
-}
-
-impl std::error::Error for FormatError {}
 
 impl State {
     /// Returns the bytes of [`VERSION`]. They contain identities and unread credentials, so they

@@ -11,11 +11,12 @@ use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, read_full};
 use crate::log_format::END_OF_RECORD;
 use crate::names;
 use crate::store::Store;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::SystemTime;
 
 /// Covers a log up to the end of its first transaction header, or the seals of a snapshot.
@@ -173,7 +174,7 @@ impl Inventory {
     }
 
     pub fn later_snapshots(&self) -> MutexGuard<'_, BTreeSet<Zxid>> {
-        self.later_snapshots.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.later_snapshots.lock())
     }
 
     /// Returns a log after this zxid that was lost, and that only a snapshot makes up for.

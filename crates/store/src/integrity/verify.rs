@@ -8,9 +8,10 @@ use crate::log_directory::LogDirectory;
 use crate::recovery::{History, OpenError, examine, needed_from};
 use crate::store::{Directories, Store};
 use crate::{names, snapshot};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Verifies the checksums of the needed files, and returns [`Store::check`] with the outcome. The
 /// store is not locked while they are read.
@@ -18,7 +19,7 @@ use std::sync::{Mutex, PoisonError};
 /// # Errors
 /// A start would load a file that somebody else has put there, or the check is inconclusive.
 pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
-    let lock = || store.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = || unpoisoned(store.lock());
     loop {
         let mut locked = lock();
         locked.inventory.corrupt.clear();

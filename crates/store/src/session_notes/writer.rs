@@ -4,12 +4,13 @@
 use super::{Fact, Note, lines};
 use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
 use crate::names::{OLDER_SESSIONS, SESSIONS};
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::HashSet;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The length at which a file is full. There are two.
@@ -55,7 +56,7 @@ impl Queue {
         let mut waiting = self.lock();
         while waiting.lines.is_empty() && !waiting.is_closed {
             (waiting.is_awaited, waiting.is_hurried) = (true, false);
-            waiting = self.filled.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            waiting = unpoisoned(self.filled.wait(waiting));
         }
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
     }
@@ -81,7 +82,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.waiting.lock())
     }
 }
 

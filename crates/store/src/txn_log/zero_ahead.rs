@@ -8,7 +8,7 @@
 //! one is written, under a temporary name. Otherwise the batches that come when it begins would
 //! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
 
-use super::{TxnLog, padded_size, sync_failure, unpoisoned};
+use super::{TxnLog, lock, padded_size, sync_failure};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::log_format::FILE_HEADER;
 use crate::names;
@@ -98,7 +98,7 @@ impl Beginning {
         if made.is_err() {
             let _ = self.disk.remove(&self.path);
         }
-        *unpoisoned(&self.next) =
+        *lock(&self.next) =
             if made.is_ok() { Next::Ready { size: self.size, filled } } else { Next::Failed };
         made
     }
@@ -143,7 +143,7 @@ impl Filling {
         let mut write_back = None;
         let mut last_end = None;
         loop {
-            let mut frontier = unpoisoned(&self.frontier);
+            let mut frontier = lock(&self.frontier);
             let start = frontier.zeroed.max(frontier.written);
             // The frontier moves back when the disk is full.
             if start >= self.until || last_end > Some(start) {
@@ -163,7 +163,7 @@ impl Filling {
 
 impl Drop for Filling {
     fn drop(&mut self) {
-        unpoisoned(&self.frontier).busy = false;
+        lock(&self.frontier).busy = false;
     }
 }
 
@@ -182,7 +182,7 @@ impl TxnLog {
         }
         let current =
             self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
-        let mut frontier = unpoisoned(&current.frontier);
+        let mut frontier = lock(&current.frontier);
         if self.failed.get().is_some() || frontier.busy {
             return None;
         }
@@ -226,7 +226,7 @@ impl TxnLog {
             self.options.pre_alloc_bytes,
         );
         let is_long = size > FILE_HEADER.len() as u64 && current.position >= size / NEXT_FROM_PART;
-        let mut next = unpoisoned(&self.next);
+        let mut next = lock(&self.next);
         if !is_long || *next != Next::Missing || !self.prefix.is_empty() {
             // A file that is not long yet may become so earlier.
             current.prepared_until =
@@ -251,7 +251,7 @@ impl TxnLog {
         wanted: u64,
         records_end: u64,
     ) -> Option<(FileRef, u64)> {
-        let mut next = unpoisoned(&self.next);
+        let mut next = lock(&self.next);
         let Next::Ready { size, filled } = *next else { return None };
         if size != wanted || filled < records_end {
             return None;

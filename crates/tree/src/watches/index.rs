@@ -13,11 +13,12 @@
 
 use super::{hash, parent};
 use crate::apply::Change;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use std::collections::hash_map::Entry;
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// Smaller tables do not shrink.
 const MIN_CAPACITY: usize = 64;
@@ -177,7 +178,7 @@ impl WatchIndex {
 
 impl Shard {
     fn lock(&self) -> MutexGuard<'_, Paths> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.0.lock())
     }
 }
 

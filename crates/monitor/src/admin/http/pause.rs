@@ -1,7 +1,8 @@
 //! Lets all ports for HTTP of this process come to rest, for a reload. New connections wait in the
 //! backlog meanwhile, and open ones are closed behind their next answer.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use oxkeeper_base::unpoisoned;
+use std::sync::{Condvar, Mutex, MutexGuard};
 
 struct Traffic {
     is_paused: bool,
@@ -13,7 +14,7 @@ static TRAFFIC: Mutex<Traffic> = Mutex::new(Traffic { is_paused: false, requests
 static RESUMED: Condvar = Condvar::new();
 
 fn traffic() -> MutexGuard<'static, Traffic> {
-    TRAFFIC.lock().unwrap_or_else(PoisonError::into_inner)
+    unpoisoned(TRAFFIC.lock())
 }
 
 /// No connection is accepted until this is dropped. There is one at a time.
@@ -55,7 +56,7 @@ impl Busy {
     /// Waits for the end of a pause first.
     pub(super) fn after_pause() -> Self {
         let resumed = RESUMED.wait_while(traffic(), |traffic| traffic.is_paused);
-        resumed.unwrap_or_else(PoisonError::into_inner).requests += 1;
+        unpoisoned(resumed).requests += 1;
         Self(())
     }
 }

@@ -8,10 +8,11 @@
 use super::LEAST_BYTES_PER_SECOND;
 use crate::seldom::Seldom;
 use log::warn;
+use oxkeeper_base::unpoisoned;
 use std::collections::HashMap;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// So many connections may wait, however many work.
@@ -105,7 +106,7 @@ impl Table {
 
 impl Places {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        unpoisoned(self.table.lock())
     }
 
     /// Adds a connection to a port that has `most` places now.
@@ -126,7 +127,7 @@ impl Places {
             self.changed.notify_all();
             let is_leaving = |table: &mut Table| table.count(State::Replaced) > 0;
             let waited = self.changed.wait_timeout_while(table, LEAVING_TIME, is_leaving);
-            table = waited.unwrap_or_else(PoisonError::into_inner).0;
+            table = unpoisoned(waited).0;
         }
         let number = table.next;
         table.next += 1;
@@ -206,7 +207,7 @@ impl Place {
                 && table.count(State::Works) >= urgency.most_working(table.most)
         };
         let waited = self.places.changed.wait_while(self.places.table(), must_wait);
-        let mut table = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut table = unpoisoned(waited);
         let entry = self.entry(&mut table);
         if entry.state == State::Replaced {
             return Err(io::Error::other("a new connection has taken its place"));
