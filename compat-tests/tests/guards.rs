@@ -399,6 +399,55 @@ fn old_data_needs_the_acl_of_its_time_and_todays() {
 }
 
 #[test]
+fn deleting_a_znode_reveals_nothing_of_its_history() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options);
+    let mut must = |request: &_| {
+        assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
+    };
+    let private = [acl(31, "auth", "")];
+    must(&request::create("/app", ""));
+    must(&request::create("/app/db", "secret"));
+    // More than a page of changes, all made under the open ACL.
+    (0..60).for_each(|_| must(&request::set_data("/app/db", Some(b"secret"), -1)));
+    must(&request::set_acl("/app/db", &private, -1));
+    must(&request::set_acl("/app", &private, -1));
+    let page = |until: &Value, fields: &[_]| {
+        let route = format!("changes?path=/app/db&until={}", until.as_str().unwrap_or_default());
+        api(port, "GET", &route, fields).1
+    };
+    let before = page(&Value::Null, &[ALICE]);
+    let cursors = [&before["older"], &before["changes"][0]["zxid"], &before["changes"][9]["zxid"]];
+    for (step, expected) in [
+        (request::delete("/app/db", -1), None),
+        (request::set_acl("/app", &[acl(31, "world", "anyone")], -1), Some(1)),
+        (request::create("/app/db", "new"), Some(2)),
+        (request::delete("/app/db", -1), Some(3)),
+        (request::delete("/app", -1), Some(3)),
+    ] {
+        must(&step);
+        let seen = page(&Value::Null, &[]);
+        assert_eq!(seen["changes"].as_array().map(Vec::len), expected, "{seen}");
+        assert!(!seen.to_string().contains("secret") && seen["older"].is_null(), "{seen}");
+        for until in cursors.into_iter().chain([&page(&Value::Null, &[ALICE])["older"]]) {
+            let (stranger, owner) = (page(until, &[]), page(until, &[ALICE]));
+            assert_eq!(stranger["changes"][0], Value::Null, "{stranger}");
+            assert!(owner.to_string().contains("secret"), "{owner}");
+        }
+    }
+}
+
+#[test]
+fn the_history_of_a_large_znode_shows_its_beginning() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options.property("jute.maxbuffer", "6000000"));
+    client.ask("owner", &request::create("/big", &"a".repeat(5_000_000)));
+    client.ask("owner", &request::set_data("/big", Some(b"b"), -1));
+    let (status, seen) = api(port, "GET", "changes?path=/big", &[]);
+    assert_eq!((status, &seen["changes"][0]["before"]["is_cut_off"]), (200, &json!(true)));
+}
+
+#[test]
 fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
     let (options, port) = with_admin();
     let (server, _) = start(&options);

@@ -48,7 +48,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Condvar, Mutex, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Java's exit code for an AdminServer that cannot start.
@@ -81,6 +81,7 @@ pub struct Attached {
     on_call: Arc<OnCall>,
     /// For searches in the logs.
     searches: Gate,
+    bookmarks: console::Bookmarks,
     tasks: Tasks,
     snapshots: SnapshotRequests,
     restore: Arc<RestoreRequest>,
@@ -154,19 +155,19 @@ impl AdminServer {
 
     /// Connects the AdminServer with a running server.
     pub fn attach(&self, attached: Attached) {
-        *self.attached.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(attached));
+        *unpoisoned(self.attached.write()) = Some(Arc::new(attached));
         *unpoisoned(self.attachments.lock()) += 1;
         self.attached_again.notify_all();
     }
 
     /// Disconnects the server, when the present command has been answered.
     pub fn detach(&self) {
-        *self.attached.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *unpoisoned(self.attached.write()) = None;
         drop(unpoisoned(self.turn.lock()));
     }
 
     fn attached(&self) -> Option<Arc<Attached>> {
-        self.attached.read().unwrap_or_else(PoisonError::into_inner).clone()
+        unpoisoned(self.attached.read()).clone()
     }
 
     fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
@@ -332,11 +333,8 @@ impl AdminServer {
         drop(attached);
         let mut attachments = unpoisoned(self.attachments.lock());
         while *attachments == before && begun.elapsed() < RESTORE_TIME {
-            attachments = self
-                .attached_again
-                .wait_timeout(attachments, Duration::from_secs(1))
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            attachments =
+                unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
         }
         drop(attachments);
         if let Some(restored) = self.attached() {
@@ -679,6 +677,7 @@ impl Attached {
             largest: Default::default(),
             on_call,
             searches: Gate::of_elapsed_time(),
+            bookmarks: Default::default(),
             tasks,
             snapshots,
             restore,

@@ -5,16 +5,19 @@
 //! | this one | `overview`, `watches`; `clients` of this member |
 //! | [`on_call`] | `ensemble_clients`, `session`, `who`: the clients of all members |
 //! | `changes` | `changes`: the history of a znode |
+//! | `incarnations` | which ACL protects the history of a deleted znode |
 //! | `history` | `history`: the last hour |
 //! | `znode` | `node`: a znode with a page of its children, and changes if the configuration allows them |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
 mod changes;
 mod history;
+mod incarnations;
 mod largest;
 mod znode;
 
 pub use history::History;
+pub use incarnations::Bookmarks;
 pub use largest::Largest;
 
 use crate::operator::admin::{Attached, guard, value};

@@ -1,8 +1,10 @@
 //! The history of a znode in the console, searched in this member's logs and snapshots.
 //!
 //! The caller needs READ on the znode as it is today, or on the nearest one above it if it is gone.
-//! An old value also needs READ by the ACL of its time. Who made a change needs ADMIN by both.
+//! The changes of a deleted znode also need READ by the last ACL that it had, and an old value needs
+//! READ by the ACL of its time. Who made a change needs ADMIN by all of these.
 
+use super::incarnations::{Incarnation, Incarnations, is_deletion};
 use super::znode::letters;
 use crate::operator::admin::Attached;
 use crate::operator::on_call::{Refusal, shortened};
@@ -15,7 +17,7 @@ use oxkeeper_history::{
 };
 use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_proto::acl::AclEntry;
-use oxkeeper_proto::{SessionId, Zxid, path, perms};
+use oxkeeper_proto::{AclList, SessionId, Zxid, path, perms};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,8 @@ const PAGE: usize = 50;
 /// Bounds on a search. One that reaches them returns what it has found, and where to go on.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 const SEARCH_BYTES: usize = 16 << 20;
+/// A search holds the znode in a quarter of its memory, so it gets so many of the largest on top.
+const LARGEST_ZNODES: usize = 4;
 /// Time for the differences of a page. Later changes are shown with their values alone.
 const COMPARING_TIME: Duration = Duration::from_millis(500);
 /// Bounds on what is shown of a value, of an ACL and of a difference.
@@ -45,11 +49,13 @@ pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Resul
                         `oxkeeper history` reads its files.";
             return Err(Refusal(503, text.to_owned()));
         }
-        let (reader, last) = Reader::of_today(attached, ids, path)?;
+        let (reader, czxid, last) = Reader::of_today(attached, ids, path)?;
         let deadline = Instant::now() + SEARCH_TIME;
         let proceed = || Instant::now() < deadline && !services.is_stopping();
         let source = Source::new(services.config.snap_dir(), services.config.log_dir());
-        let budget = Budget { memory_bytes: SEARCH_BYTES, proceed: &proceed };
+        let largest = services.config.jute_max_buffer_bytes as usize;
+        let budget =
+            Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
         let failed = |error: Error| reader.explain(&error);
         let history = History::open(&source, budget).map_err(failed)?;
         let beginning = history.beginning().map_err(failed)?;
@@ -58,21 +64,62 @@ pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Resul
             session: None,
             since: None,
             // The end of the log may not be committed.
-            until: Some(Bound::Zxid(until.map_or(last, |until| until.min(last)))),
+            until: Some(Bound::Zxid(last)),
             detail: Detail::Differences,
             with_clients: reader.is_admin,
         };
-        let page = history.latest(&query, PAGE).map_err(failed)?;
-        let compares_until = Instant::now() + COMPARING_TIME;
-        let entry = |entry: &Entry| match entry {
-            Entry::Event(event) => Some(reader.change(event, Instant::now() < compares_until)),
-            Entry::Gap(gap) => Some(json!({"gap": gap.to_string()})),
-            Entry::Note(_) => None,
-        };
+        let until = until.map_or(last, |until| until.min(last));
+        let mut incarnations = Incarnations::new(czxid, until);
+        attached.bookmarks.restore(path, until, &mut incarnations);
+        // Whoever is admitted by an unknown ACL is admitted by all.
+        let mut looks_ahead = until < last && !reader.permits(None, perms::READ);
+        let (mut changes, mut older) = (Vec::new(), Some(until));
+        // A page that ended with hidden changes would reveal their number and zxids in `older`.
+        while let Some(from) = older {
+            let part = Query { until: Some(Bound::Zxid(from)), ..query.clone() };
+            let page = match history.latest(&part, PAGE - changes.len()) {
+                Err(Error::Stopped | Error::TooLarge) if from < until => break,
+                page => page.map_err(failed)?,
+            };
+            let (compares_until, mut has_hidden) = (Instant::now() + COMPARING_TIME, false);
+            for entry in &page.entries {
+                match entry {
+                    Entry::Event(event) => {
+                        if std::mem::take(&mut looks_ahead) && !is_deletion(event) {
+                            incarnations
+                                .look_ahead(&history, &query, event.zxid)
+                                .map_err(failed)?;
+                        }
+                        let compares = Instant::now() < compares_until;
+                        let change = reader.change(event, &incarnations.of(event), compares);
+                        has_hidden |= change.is_none();
+                        changes.extend(change);
+                    }
+                    Entry::Gap(gap) => {
+                        incarnations.pass_gap();
+                        changes.push(json!({"gap": gap.to_string()}));
+                    }
+                    Entry::Note(_) => {}
+                }
+            }
+            older = page.older;
+            let is_one_zxid = |last: &Event| matches!(page.entries.first(), Some(Entry::Event(first)) if first.zxid == last.zxid);
+            // A page may have only the end of a large multi, whose rest could replace the znode.
+            if matches!(page.entries.last(), Some(Entry::Event(event)) if event.is_in_multi && is_one_zxid(event))
+            {
+                incarnations.pass_gap();
+            }
+            if !has_hidden || changes.len() >= PAGE || !proceed() {
+                break;
+            }
+        }
+        if let Some(older) = older {
+            attached.bookmarks.save(path, older, &incarnations);
+        }
         Ok(json!({
             "path": path,
-            "changes": page.entries.iter().filter_map(entry).collect::<Vec<_>>(),
-            "older": page.older.map(|zxid| zxid.to_string()),
+            "changes": changes,
+            "older": older.map(|zxid| zxid.to_string()),
             "known_since_ms": beginning.as_ref().map(|moment| moment.time_ms),
             "known_since_zxid": beginning.as_ref().map(|moment| moment.zxid.to_string()),
         }))
@@ -81,9 +128,7 @@ pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Resul
 }
 
 fn parse_zxid(text: &str) -> Result<Zxid, Refusal> {
-    let number = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    number
-        .and_then(|number| Some(Zxid(number.try_into().ok()?)))
+    Zxid::from_hex(text)
         .ok_or_else(|| Refusal(400, "until is a zxid, such as 0x10000002a.".to_owned()))
 }
 
@@ -96,29 +141,31 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Checks today's ACL. Also returns the last zxid to which that ACL applies.
+    /// Checks today's ACL. Also returns the zxid that created the znode, if it exists, and the
+    /// last zxid to which that ACL applies.
     fn of_today(
         attached: &'a Attached,
         ids: &'a [Identity],
         path: &str,
-    ) -> Result<(Self, Zxid), Refusal> {
+    ) -> Result<(Self, Option<Zxid>, Zxid), Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
         let downwards = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]).chain([path]);
         let nearest = downwards.map_while(|path| tree.get(path)).last();
         let (acl, last) = (nearest.map(|node| node.acl().clone()), tree.last_zxid());
+        let czxid = tree.get(path).map(|node| Zxid(node.stat().czxid));
         drop(tree);
         let permits = |perm| acl.as_ref().is_some_and(|acl| schemes.permits(acl, perm, ids));
         if !permits(perms::READ) {
             let text = "Today's ACL does not let you read this znode, or the one above it.";
             return Err(Refusal(403, text.to_owned()));
         }
-        Ok((Self { schemes, ids, is_admin: permits(perms::ADMIN) }, last))
+        Ok((Self { schemes, ids, is_admin: permits(perms::ADMIN) }, czxid, last))
     }
 
-    /// Checks the ACL of an old value. An unknown one admits only those whom every ACL admits.
-    fn was_permitted(&self, version: &Version, permission: i32) -> bool {
+    /// Checks an old ACL. An unknown one admits only those whom every ACL admits.
+    fn permits(&self, acl: Option<&AclList>, permission: i32) -> bool {
         let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];
-        self.schemes.permits(version.acl.as_deref().unwrap_or(&nobody), permission, self.ids)
+        self.schemes.permits(acl.map_or(&nobody[..], |acl| acl), permission, self.ids)
     }
 
     fn explain(&self, error: &Error) -> Refusal {
@@ -131,17 +178,30 @@ impl<'a> Reader<'a> {
         Refusal(503, format!("{cause} Try `oxkeeper history` on this member's machine."))
     }
 
-    fn change(&self, event: &Event, compares: bool) -> Value {
+    /// Returns what the caller may know of an event.
+    fn change(&self, event: &Event, of: &Incarnation, compares: bool) -> Option<Value> {
+        let permitted_last = |permission| match of {
+            Incarnation::Live => true,
+            Incarnation::Deleted(acl) => self.permits(acl.as_ref(), permission),
+        };
+        let may_read = permitted_last(perms::READ);
+        // That a znode was deleted is no secret to those who may list its parent.
+        if !may_read && !is_deletion(event) {
+            return None;
+        }
+        let action = if may_read { &event.action } else { &Action::Delete };
         let sides = [event.before.as_ref(), event.after.as_ref()];
         let [before, after] =
-            sides.map(|side| side.filter(|side| self.was_permitted(side, perms::READ)));
+            sides.map(|side| side.filter(|side| self.permits(side.acl.as_ref(), perms::READ)));
         let mut known = sides.into_iter().flatten().peekable();
         let sees_author = self.is_admin
+            && may_read
+            && permitted_last(perms::ADMIN)
             && known.peek().is_some()
-            && known.all(|side| self.was_permitted(side, perms::ADMIN));
+            && known.all(|side| self.permits(side.acl.as_ref(), perms::ADMIN));
         let client = event.client.as_ref().filter(|_| sees_author);
         let has_session = sees_author && event.session != SessionId::NONE;
-        let (version, ending) = match &event.action {
+        let (version, ending) = match action {
             Action::SetData { version } => (after.map(|_| *version), None),
             Action::DeleteWithSession(ending) => (None, Some(ending.name())),
             _ => (None, None),
@@ -151,10 +211,10 @@ impl<'a> Reader<'a> {
         let acl = |side: Option<&Version>| Some(acl_texts(side.filter(|_| is_acl)?.acl.as_ref()?));
         let bytes = before.zip(after).filter(|_| compares && !is_acl);
         let lines = bytes.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
-        json!({
+        Some(json!({
             "zxid": event.zxid.to_string(),
             "time_ms": event.time_ms,
-            "operation": event.action.name(),
+            "operation": action.name(),
             "is_in_multi": event.is_in_multi,
             "with_session": ending,
             "session": has_session.then(|| event.session.to_string()),
@@ -162,13 +222,13 @@ impl<'a> Reader<'a> {
             "identities": client.map(|client| &client.identities),
             "size": after.and(event.size),
             "version": version,
-            "is_hidden": sides.iter().flatten().count() > before.iter().chain(&after).count(),
+            "is_hidden": !may_read || sides.iter().flatten().count() > before.iter().chain(&after).count(),
             "before": data(before),
             "after": data(after),
             "acl_before": acl(before),
             "acl_after": acl(after),
             "difference": lines.as_deref().map(line_texts),
-        })
+        }))
     }
 }
 
@@ -184,7 +244,7 @@ fn data(data: &Data) -> Value {
 }
 
 /// Returns the entries of an ACL. Hashes of passwords are masked for every caller.
-fn acl_texts(acl: &oxkeeper_proto::AclList) -> Vec<String> {
+fn acl_texts(acl: &AclList) -> Vec<String> {
     let text = |entry: &AclEntry| {
         let identity = Identity::new(&entry.scheme, &entry.id);
         let name = shortened(user_name(&identity), LONGEST_LINE);
