@@ -1,51 +1,110 @@
-//! Reads a lock from the names of its ephemeral znodes, as the recipes of Curator, kazoo, the Go
-//! client and ZooKeeper's own examples do.
+//! Reads a lock from the names of its znodes, as the recipes of Curator, kazoo, Hive, the Go client
+//! and ZooKeeper's own examples do.
 //!
 //! Their names begin with a random part and end with the sequence number, so the order of the names
 //! says nothing: `_c_6f1d...-lock-0000000007`, `9b2e...__lock__0000000008`.
+//!
+//! A znode does not record that it was created as sequential. So ten digits count as a sequence
+//! number only if the parent's counter has passed them, and only the names of known recipes get a
+//! role in the lock.
+
+use crate::records::Stat;
 
 /// The number of digits that the server appends to the name of a sequential znode.
 const DIGITS: usize = 10;
-/// What stands before the number if the client shares the lock with other readers.
-const READERS: [&str; 3] = ["__READ__", "__rlock__", "read-"];
-/// What stands before the number in a semaphore of Curator's, which has several holders.
-const LEASE: &str = "lease-";
+/// The last words before the number in the names of known recipes.
+const EXCLUSIVE: [&str; 5] = ["lock", "latch", "write", "writ", "lock-exclusive"];
+const SHARED: [&str; 3] = ["read", "rlock", "lock-shared"];
 
-/// Splits a name into its beginning and its sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Mode {
+    Exclusive,
+    Shared,
+}
+
+/// What the name of a child says about its place in a lock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    /// The sequence number, if the server can have appended it.
+    pub sequence: Option<u64>,
+    mode: Option<Mode>,
+}
+
+impl Ticket {
+    /// Reads the name of a child. The Stat of its parent must not be older than the child.
+    pub fn of(name: &str, parent: &Stat) -> Self {
+        let Some((stem, number)) = split(name) else { return Self::default() };
+        // Clients see a `cversion` of twice the counter, less the children.
+        let counter = parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2;
+        // The counter stops at its maximum. Later names have that number, or the one after it.
+        let end = if counter == i32::MAX.cast_unsigned() { counter + 2 } else { counter };
+        if number >= end.into() {
+            return Self::default();
+        }
+        Self { sequence: Some(number), mode: mode_of(stem) }
+    }
+
+    /// Returns whether the name is that of a known lock or election recipe.
+    pub fn is_contender(self) -> bool {
+        self.mode.is_some()
+    }
+
+    /// Returns the key by which znodes are sorted: by their sequence numbers, and those without one
+    /// at the end, in the order of their creation.
+    pub fn rank(self, czxid: i64) -> (u64, i64) {
+        (self.sequence.unwrap_or(u64::MAX), czxid)
+    }
+}
+
+/// Splits a name into its beginning and its last ten digits.
 fn split(name: &str) -> Option<(&str, u64)> {
     let (stem, digits) = name.split_at_checked(name.len().checked_sub(DIGITS)?)?;
     digits.bytes().all(|byte| byte.is_ascii_digit()).then_some((stem, digits.parse().ok()?))
 }
 
-/// Returns the sequence number at the end of a name.
-pub fn sequence_number(name: &str) -> Option<u64> {
-    split(name).map(|(_, number)| number)
+fn mode_of(stem: &str) -> Option<Mode> {
+    // Whole words only: ClickHouse's `block-` is no lock, and a `thread-` is no reader.
+    let ends_with = |text: &str, word: &str| {
+        let parts = text.len().checked_sub(word.len()).and_then(|at| text.split_at_checked(at));
+        parts.is_some_and(|(before, end)| {
+            end.eq_ignore_ascii_case(word) && !before.ends_with(char::is_alphabetic)
+        })
+    };
+    let words = stem.trim_end_matches(['-', '_']);
+    // ZooKeeper's own recipes: `x-SESSION-` for a lock, and `n_` for an election.
+    let is_session = |rest: &str| rest.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+    let is_apache = stem.strip_prefix("x-").is_some_and(is_session) || ends_with(stem, "n_");
+    if is_apache || EXCLUSIVE.iter().any(|word| ends_with(words, word)) {
+        Some(Mode::Exclusive)
+    } else {
+        SHARED.iter().any(|word| ends_with(words, word)).then_some(Mode::Shared)
+    }
 }
 
-/// Returns the key by which znodes are sorted: by their sequence numbers, and those without one at
-/// the end, in the order of their creation.
-pub fn rank(name: &str, czxid: i64) -> (u64, i64) {
-    (sequence_number(name).unwrap_or(u64::MAX), czxid)
-}
-
-/// Assigns roles to the children of a lock, which it gets in the order of [`rank`].
+/// Assigns roles to the children of a lock, which it gets in the order of [`Ticket::rank`].
 #[derive(Debug, Default)]
 pub struct Roles {
     has_reader: bool,
     has_writer: bool,
+    has_unknown: bool,
 }
 
 impl Roles {
-    /// Returns `holder` or `waiter`, or `owner` if the name is not that of a contender for a lock.
-    pub fn next(&mut self, name: &str) -> &'static str {
-        let Some((stem, _)) = split(name).filter(|(stem, _)| !stem.ends_with(LEASE)) else {
+    /// Returns `holder` or `waiter`, or `owner` if the names support neither.
+    pub fn next(&mut self, ticket: Ticket) -> &'static str {
+        let Some(mode) = ticket.mode else {
+            self.has_unknown = true;
             return "owner";
         };
-        let is_reader = READERS.iter().any(|mark| stem.ends_with(mark));
-        let waits = self.has_writer || (self.has_reader && !is_reader);
-        self.has_reader |= is_reader;
-        self.has_writer |= !is_reader;
-        if waits { "waiter" } else { "holder" }
+        let waits = self.has_writer || (self.has_reader && mode == Mode::Exclusive);
+        self.has_reader |= mode == Mode::Shared;
+        self.has_writer |= mode == Mode::Exclusive;
+        match (waits, self.has_unknown) {
+            (true, _) => "waiter",
+            // Curator would wait for the earlier znode with an unknown name, and kazoo would not.
+            (false, true) => "owner",
+            (false, false) => "holder",
+        }
     }
 }
 
@@ -53,25 +112,57 @@ impl Roles {
 mod tests {
     use super::*;
 
+    fn parent(counter: i32) -> Stat {
+        Stat {
+            cversion: counter.wrapping_mul(2).wrapping_sub(3),
+            num_children: 3,
+            ..Stat::default()
+        }
+    }
+
     #[test]
     fn names_are_sorted_by_their_numbers_and_get_their_roles() {
         for expected in [
             &["holder _c_ff-lock-0000000009", "waiter 00a1__lock__0000000010", "owner a"][..],
-            &["holder x-72057594037927936-0000000002", "waiter 0000000003"],
+            &["holder x-72057594037927936-0000000002", "owner 0000000003"],
             &["holder z__READ__0000000001", "holder y__rlock__0000000002"],
             &["holder read-0000000001", "waiter c__WRIT__0000000002", "waiter b__READ__0000000003"],
             &["holder z__WRIT__0000000001", "waiter a__READ__0000000002"],
+            &["holder LOCK-SHARED-0000000001", "holder LOCK-SHARED-0000000002"],
+            &["holder LOCK-SHARED-0000000001", "waiter LOCK-EXCLUSIVE-0000000002"],
+            &["holder _c_1-latch-0000000001", "waiter 7-solr:8983_solr-n_0000000002"],
             &["owner _c_b-lease-0000000001", "owner _c_a-lease-0000000002"],
-            &["holder é2147483647", "waiter lock--2147483648", "owner é123456789"],
+            &["owner block-0000000001", "owner thread-0000000002", "owner member_0000000003"],
+            &["owner é0000000001", "owner lock-0000000002", "waiter lock-0000000003"],
+            &["owner rs,16020,1790000000001", "owner rs,16020,1795405532000"],
+            &["holder lock-0000000010", "owner lock-0000000011"],
         ] {
+            let ticket = |name: &str| Ticket::of(name, &parent(11));
             let mut names: Vec<&str> =
                 expected.iter().rev().filter_map(|row| row.split(' ').nth(1)).collect();
-            names.sort_by_key(|name| rank(name, 0));
+            names.sort_by_key(|name| ticket(name).rank(0));
             let mut roles = Roles::default();
             let found: Vec<String> =
-                names.iter().map(|name| format!("{} {name}", roles.next(name))).collect();
+                names.iter().map(|name| format!("{} {name}", roles.next(ticket(name)))).collect();
             assert_eq!(found, expected);
         }
-        assert!(rank("b", 1) < rank("a", 2) && sequence_number("+123456789").is_none());
+    }
+
+    #[test]
+    fn a_sequence_number_is_one_that_the_counter_has_passed() {
+        for (name, counter, expected) in [
+            ("a0000000000", 0, None),
+            ("a0000000000", 1, Some(0)),
+            ("a1795405532", 1_795_405_532, None),
+            ("a1795405532", 1_795_405_533, Some(1_795_405_532)),
+            ("é2147483647", i32::MAX, Some(2_147_483_647)),
+            ("lock--2147483648", i32::MAX, Some(2_147_483_648)),
+            ("a5405532000", i32::MAX, None),
+            ("é123456789", i32::MAX, None),
+            ("+123456789", i32::MAX, None),
+        ] {
+            assert_eq!(Ticket::of(name, &parent(counter)).sequence, expected, "{name}");
+        }
+        assert!(Ticket::default().rank(1) < Ticket::default().rank(2));
     }
 }

@@ -5,7 +5,7 @@ use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
 use crate::path;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
-use oxkeeper_proto::lock_order::{Roles, rank, sequence_number};
+use oxkeeper_proto::lock_order::{Roles, Ticket};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, SessionId};
 use serde_json::{Value, json};
@@ -61,6 +61,7 @@ fn without_chroot(mut answer: Value, chroot: &str) -> Value {
 fn from_tree(context: &Context<'_>, path: &str) -> Result<Value, Failure> {
     let session = context.session;
     let (names, stat) = session.call(path, |zk| zk.children(path, false))?;
+    let ticket = |name: &str| Ticket::of(name, &stat);
     // A Stat is `None` if the ACL hides it.
     let mut owned: Vec<(&str, Option<Stat>)> = vec![("", Some(stat))];
     for names in names.chunks(WINDOW) {
@@ -79,19 +80,19 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Value, Failure> {
         }
     }
     owned.retain(|(name, stat)| match stat {
-        Some(stat) => stat.ephemeral_owner != 0,
-        None => sequence_number(name).is_some(),
+        Some(stat) => stat.ephemeral_owner != 0 || ticket(name).is_contender(),
+        None => ticket(name).sequence.is_some(),
     });
-    owned.sort_by_key(|(name, stat)| rank(name, stat.as_ref().map_or(0, |stat| stat.czxid)));
+    owned.sort_by_key(|(name, stat)| ticket(name).rank(stat.as_ref().map_or(0, |stat| stat.czxid)));
     let now_ms =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let mut roles = Roles::default();
     let row = |(name, stat): &(&str, Option<Stat>)| {
         json!({
-            "role": if name.is_empty() { "holder" } else { roles.next(name) },
+            "role": if name.is_empty() { "holder" } else { roles.next(ticket(name)) },
             "path": if name.is_empty() { path.to_owned() } else { path::child(path, name) },
-            "sequence": sequence_number(name),
-            "session": stat.as_ref().map(|stat| SessionId(stat.ephemeral_owner).to_string()),
+            "sequence": ticket(name).sequence,
+            "session": stat.as_ref().map(|stat| stat.ephemeral_owner).filter(|id| *id != 0).map(|id| SessionId(id).to_string()),
             "age_ms": stat.as_ref().map(|stat| (now_ms - stat.ctime).max(0)),
             "is_connected": null, "member": null, "address": null, "identities": null,
             "connected_ms": null,

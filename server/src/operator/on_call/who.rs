@@ -10,7 +10,7 @@ use super::survey::{Answer, Survey};
 use super::{OnCall, Refusal, elements, session_of, shortened};
 use crate::peers::questions::PART_BYTES;
 use oxkeeper_auth::{Identity, Permissions};
-use oxkeeper_proto::lock_order::{Roles, rank, sequence_number};
+use oxkeeper_proto::lock_order::{Roles, Ticket};
 use oxkeeper_proto::{SessionId, path, perms};
 use oxkeeper_tree::{Node, OwnerKind};
 use serde_json::{Value, json};
@@ -27,14 +27,17 @@ const ENTRY_BYTES: usize = 24;
 /// Limit for the pass over the children, which is enough for some millions.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
 
-/// An ephemeral znode, or a child with a sequence number that may be one.
+/// An ephemeral znode, a contender for the lock, or a child with a sequence number that may be one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Owned {
     rank: (u64, i64),
     /// Empty for the znode that was asked for.
     name: String,
-    /// The owner and the time of creation; `None` if the caller may not see the Stat.
-    stat: Option<(SessionId, i64)>,
+    ticket: Ticket,
+    /// `None` if the znode is not ephemeral, or the caller may not see the Stat.
+    owner: Option<SessionId>,
+    /// `None` if the caller may not see the Stat.
+    ctime: Option<i64>,
     is_admin: bool,
 }
 
@@ -84,19 +87,19 @@ impl Caller<'_> {
         self.permissions.permits(schemes, node.acl(), permission, self.ids)
     }
 
-    fn owned(&mut self, node: &Node<'_>, name: &str) -> Option<Owned> {
+    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: Ticket) -> Option<Owned> {
         let is_admin = self.permits(node, perms::ADMIN);
-        let stat = node.stat();
-        let (czxid, stat) = match node.owner_kind() {
-            // Leaving it out could make a waiter look like the holder.
-            _ if !is_admin && !self.permits(node, perms::READ) => {
-                (sequence_number(name).map(|_| 0)?, None)
-            }
-            OwnerKind::Ephemeral(owner) => (stat.czxid, Some((owner, stat.ctime))),
-            OwnerKind::Void | OwnerKind::Container | OwnerKind::Ttl(_) => return None,
+        let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
+        let owner = match (&stat, node.owner_kind()) {
+            (Some(_), OwnerKind::Ephemeral(owner)) => Some(owner),
+            // Leaving these out could make a waiter look like the holder.
+            (None, _) if ticket.sequence.is_some() => None,
+            _ if ticket.is_contender() => None,
+            _ => return None,
         };
-        let (rank, name) = (rank(name, czxid), shortened(name, LONGEST_NAME_BYTES));
-        Some(Owned { rank, name, stat, is_admin })
+        let rank = ticket.rank(stat.as_ref().map_or(0, |stat| stat.czxid));
+        let (name, ctime) = (shortened(name, LONGEST_NAME_BYTES), stat.map(|stat| stat.ctime));
+        Some(Owned { rank, name, ticket, owner, ctime, is_admin })
     }
 
     /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
@@ -118,12 +121,16 @@ impl Caller<'_> {
                 }
             };
             if part == 0 {
-                self.owned(&node, "").into_iter().for_each(&mut keep);
+                self.owned(&node, "", Ticket::default()).into_iter().for_each(&mut keep);
             }
             let Some(names) = node.children_in_part(part) else { break };
+            let parent = node.stat();
             for name in names {
                 let child = tree.get(&child_path(path, name));
-                child.and_then(|child| self.owned(&child, name)).into_iter().for_each(&mut keep);
+                child
+                    .and_then(|child| self.owned(&child, name, Ticket::of(name, &parent)))
+                    .into_iter()
+                    .for_each(&mut keep);
             }
             drop(tree);
             dispatcher.let_others_in();
@@ -141,10 +148,10 @@ impl Caller<'_> {
         let (mut owners, mut watchers, mut watch_count) = (BTreeMap::new(), Vec::new(), 0);
         let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
         for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
-            let sessions = batch.iter().filter_map(|owned| Some(owned.stat?.0.0));
+            let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
             let children: Vec<&Owned> = batch
                 .iter()
-                .filter(|owned| !owned.name.is_empty() && owned.stat.is_some())
+                .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
                 .collect();
             let answers = survey.ask(&json!({
                 "ask": "lock",
@@ -178,16 +185,16 @@ impl Caller<'_> {
         watchers.sort_by_cached_key(|(place, row)| (*place, row["session"].to_string()));
         let mut roles = Roles::default();
         let row = |owned: &Owned| {
-            let session = owned.stat.map(|(session, _)| session);
+            let session = owned.owner;
             let client = session.and_then(|session| owners.get(&session)).unwrap_or(&Value::Null);
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
             let shown = |key: &str| if is_shown { &client[key] } else { &Value::Null };
             json!({
-                "role": if owned.name.is_empty() { "holder" } else { roles.next(&owned.name) },
+                "role": if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket) },
                 "path": child_path(path, &owned.name),
-                "sequence": sequence_number(&owned.name),
+                "sequence": owned.ticket.sequence,
                 "session": session.map(|session| session.to_string()),
-                "age_ms": owned.stat.map(|(_, ctime)| (now_ms - ctime).max(0)),
+                "age_ms": owned.ctime.map(|ctime| (now_ms - ctime).max(0)),
                 "is_connected": match session {
                     Some(_) if client.is_object() => Some(true),
                     Some(_) => survey.is_whole().then_some(false),
