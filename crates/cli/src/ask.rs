@@ -3,9 +3,10 @@
 
 use crate::health::Health;
 use crate::srvr::Srvr;
+use oxkeeper_admin_api::commands::Configuration;
 use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::system_text;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -66,17 +67,15 @@ impl AdminServer {
         let (host, client_port) = server.rsplit_once(':').unwrap_or((server, "2181"));
         let mut found =
             Self { address: format!("{host}:{}", admin.port), security: Security::default() };
-        let configuration = match found.command("configuration") {
+        let configuration: Configuration = match found.command("configuration") {
             Err(_) if admin.security.has_tls() => {
                 found.security = admin.security.clone();
                 found.command("configuration")?
             }
             answer => answer?,
         };
-        let ports: Vec<i64> = ["client_port", "secure_client_port"]
-            .iter()
-            .filter_map(|key| configuration[key].as_i64())
-            .collect();
+        let ports: Vec<i32> =
+            configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
         match ports[..] {
             [] => {
                 Err(io::Error::other(format!("port {} is not that of an AdminServer", admin.port)))
@@ -95,7 +94,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// There is no answer in JSON.
-    pub fn command(&self, name: &str) -> io::Result<Value> {
+    pub fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
         self.json(&format!("/commands/{name}"))
     }
 
@@ -103,7 +102,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// There is no answer in JSON.
-    pub fn json(&self, path: &str) -> io::Result<Value> {
+    pub fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         serde_json::from_str(&self.get(path)?)
             .map_err(|_| io::Error::other(format!("{} does not answer in JSON", self.address)))
     }

@@ -1,6 +1,7 @@
 //! What Oxkeeper servers say about their health, for people: the answer to the word `hlth`.
 
-use serde_json::Value;
+use oxkeeper_admin_api::health as api;
+use oxkeeper_base::escape::is_unsafe;
 use std::time::Duration;
 
 /// What a server says.
@@ -35,34 +36,30 @@ impl Health {
     /// Reads the answer. `None`: the server does not know the word, or does not allow it.
     #[must_use]
     pub fn read(answer: &str) -> Option<Self> {
-        let told: Value = serde_json::from_str(answer).ok()?;
-        let now_ms = told["now_ms"].as_u64().unwrap_or(0);
-        let finding = |finding: &Value| Finding {
-            severity: text(&finding["severity"]),
-            what: text(&finding["what"]),
-            remedy: text(&finding["remedy"]),
-            age: Duration::from_millis(
-                now_ms.saturating_sub(finding["since_ms"].as_u64().unwrap_or(now_ms)),
-            ),
+        let told = api::Health::read(answer)?;
+        let finding = |finding: &api::Finding| Finding {
+            severity: text(&finding.severity),
+            what: text(&finding.what),
+            remedy: text(&finding.remedy),
+            age: Duration::from_millis(told.now_ms.saturating_sub(finding.since_ms).max(0) as u64),
         };
-        let port = |port: &Value| {
-            let number = port["port"].as_u64().map_or(String::new(), |number| format!(" {number}"));
-            format!("{}{number}: {}", text(&port["purpose"]), text(&port["protection"]))
+        let port = |port: &api::Port| {
+            let number = port.port.map_or(String::new(), |number| format!(" {number}"));
+            format!("{}{number}: {}", text(&port.purpose), text(&port.protection))
         };
-        let ports: Vec<String> = told["ports"].as_array().into_iter().flatten().map(port).collect();
         Some(Self {
-            ports: ports.join("; "),
-            is_well: told["verdict"].as_str()? == "well",
-            serves_all: told["serving"] == "all",
-            summary: text(&told["summary"]),
-            findings: told["findings"].as_array().into_iter().flatten().map(finding).collect(),
+            ports: told.ports.iter().map(port).collect::<Vec<_>>().join("; "),
+            is_well: told.verdict == "well",
+            serves_all: told.serving == "all",
+            summary: text(&told.summary),
+            findings: told.findings.iter().map(finding).collect(),
         })
     }
 }
 
 /// Returns a text without what a terminal would take for commands.
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().chars().filter(|letter| !letter.is_control()).collect()
+fn text(text: &str) -> String {
+    text.replace(is_unsafe, "")
 }
 
 /// Returns a line for each finding, with the servers that report it: what is wrong, for how long,

@@ -19,8 +19,7 @@ impl<'a> Srvr<'a> {
 
     /// Returns the last zxid.
     pub fn zxid(self) -> Option<Zxid> {
-        let digits = self.field("Zxid")?.strip_prefix("0x")?;
-        u64::from_str_radix(digits, 16).ok().map(|zxid| Zxid(zxid.cast_signed()))
+        Zxid::from_hex(self.field("Zxid")?)
     }
 
     /// Returns the version with its build, without the date.

@@ -1,6 +1,7 @@
 //! Formats and parses values as zkCli does: Stats, ACLs, numbers, data and events.
 
 use crate::failure::Failure;
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::{Acl, Event, client::State};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
@@ -153,16 +154,8 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
 /// tabs stay, and JSON keeps its meaning.
 #[must_use]
 pub fn harmless(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for (at, character) in text.char_indices() {
-        let is_layout = matches!(character, '\n' | '\t') || text[at..].starts_with("\r\n");
-        if character.is_control() && !is_layout {
-            shown += &format!("\\u{:04x}", u32::from(character));
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
+    let part = |part| Escaped::new(part, Notation::Json).keeping(&['\n', '\t']).to_string();
+    text.split("\r\n").map(part).collect::<Vec<_>>().join("\r\n")
 }
 
 /// Formats bytes as Netty's hex dump, with sixteen bytes in a row. Returns an empty text for no

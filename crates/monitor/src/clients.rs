@@ -1,11 +1,13 @@
-//! What each client uses, as JSON: the answer to `/api/clients` and to the word `clts`.
+//! What each client uses: the answer to `/api/clients` and to the word `clts`.
 //!
 //! The answer lists the heaviest connections by each [`Measure`], so that its reader can sort by
 //! any of them. Rates are computed here, since among thousands of connections one that has just
 //! become heavy would not be listed for its totals.
 
 use crate::four_letter::{ConnectionSession, ConnectionView};
-use crate::json::Json;
+use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::clients::{Clients, Host, Usage};
+use oxkeeper_admin_api::routes::ClientsQuery;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::request::{Identities, Now};
@@ -116,17 +118,18 @@ impl Selection {
     ///
     /// # Errors
     /// A parameter is wrong.
-    pub fn parse<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Result<Self, BadParameter> {
-        let given = |key| parameter(key).map(str::trim).filter(|text| !text.is_empty());
+    pub fn parse(query: &ClientsQuery) -> Result<Self, BadParameter> {
+        let [sort, limit, session] = [&query.sort, &query.limit, &query.session]
+            .map(|text| text.as_deref().map(str::trim).filter(|text| !text.is_empty()));
         let mut selection = Self::default();
-        if let Some(text) = given("sort") {
+        if let Some(text) = sort {
             let found = Measure::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
             selection.sort = found.ok_or(BadParameter::Sort)?.0;
         }
-        if let Some(text) = given("limit") {
+        if let Some(text) = limit {
             selection.limit = text.parse().map_err(|_| BadParameter::Limit)?;
         }
-        if let Some(text) = given("session") {
+        if let Some(text) = session {
             selection.session = Some(text.parse().map_err(|_| BadParameter::Session)?);
         }
         Ok(selection)
@@ -165,7 +168,7 @@ impl Client {
 
 impl Rates {
     /// Returns the answer. `clients` are all connections of the server.
-    pub fn answer(&mut self, now: Now, clients: &[Client], selection: Selection) -> String {
+    pub fn answer(&mut self, now: Now, clients: &[Client], selection: Selection) -> Clients {
         let with_session = || {
             clients.iter().filter_map(|client| Some((client, client.connection.session.as_ref()?)))
         };
@@ -180,18 +183,13 @@ impl Rates {
             .filter(|(_, session)| selection.session.is_none_or(|id| id == session.id))
             .map(|(client, session)| self.row(now, client, session))
             .collect();
-        let mut json = Json::default();
-        json.object(|json| {
-            json.key("connection_count").integer(clients.len() as u64);
-            json.key("sort").text(Measure::ALL[selection.sort as usize].1);
-            json.key("clients").array(|json| {
-                for at in heaviest(&rows, selection) {
-                    json.object(|json| write_row(json, &rows[at], selection.shows_identities));
-                }
-            });
-            json.key("addresses").array(|json| write_addresses(json, clients));
-        });
-        json.into_text()
+        let listed = heaviest(&rows, selection).into_iter();
+        Clients {
+            connection_count: clients.len() as u64,
+            sort: Measure::ALL[selection.sort as usize].1.to_owned(),
+            clients: listed.map(|at| usage(&rows[at], selection.shows_identities)).collect(),
+            addresses: hosts(clients),
+        }
     }
 
     fn row<'a>(&self, now: Now, client: &'a Client, session: &'a ConnectionSession) -> Row<'a> {
@@ -235,35 +233,33 @@ fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<u
     all
 }
 
-fn write_row(json: &mut Json, Row { client, session, figures }: &Row<'_>, shows_identities: bool) {
-    json.key("address").text(&client.connection.address.to_string());
-    json.key("session").text(&session.id.to_string());
-    json.key("identities").array(|json| {
-        let proven = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
-        let most = if shows_identities { MOST_IDENTITIES } else { 0 };
-        proven.take(most).for_each(|identity| json.text(&shown(identity)));
-    });
-    json.key("established_ms").integer(session.established_ms);
-    json.key("timeout_ms").integer(session.timeout_ms);
-    json.key("last_operation").text(session.last_operation);
-    json.key("average_ms").integer(session.average_latency_ms);
-    json.key("max_ms").integer(session.max_latency_ms);
-    for (key, value) in [
-        ("queued", client.connection.queued),
-        ("requests", client.connection.received),
-        ("cpu_us", client.processor_ns / 1000),
-        ("bytes_in", client.bytes_in),
-        ("bytes_out", client.bytes_out),
-        ("unsent_bytes", client.unsent_bytes),
-        ("delayed_ms", client.delayed_ms),
-        ("watches", client.watches),
-        ("ephemerals", client.ephemerals),
-    ] {
-        json.key(key).integer(value);
-    }
-    let keys = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
-    for (key, rate) in keys.into_iter().zip(figures) {
-        json.key(key).decimal((rate * 1000.0).round() / 1000.0);
+fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> Usage {
+    let proven = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
+    let most = if shows_identities { MOST_IDENTITIES } else { 0 };
+    let [cpu_percent, requests_per_s, bytes_in_per_s, bytes_out_per_s, ..] =
+        figures.map(|rate| (rate * 1000.0).round() / 1000.0);
+    Usage {
+        address: client.connection.address.to_string(),
+        session: Session(session.id),
+        identities: proven.take(most).map(shown).collect(),
+        established_ms: session.established_ms,
+        timeout_ms: session.timeout_ms,
+        last_operation: session.last_operation.to_owned(),
+        average_ms: session.average_latency_ms,
+        max_ms: session.max_latency_ms,
+        queued: client.connection.queued,
+        requests: client.connection.received,
+        cpu_us: client.processor_ns / 1000,
+        bytes_in: client.bytes_in,
+        bytes_out: client.bytes_out,
+        unsent_bytes: client.unsent_bytes,
+        delayed_ms: client.delayed_ms,
+        watches: client.watches,
+        ephemerals: client.ephemerals,
+        cpu_percent,
+        requests_per_s,
+        bytes_in_per_s,
+        bytes_out_per_s,
     }
 }
 
@@ -273,26 +269,23 @@ fn shown(identity: &Identity) -> String {
     format!("{}:{name}", identity.scheme)
 }
 
-/// Writes the hosts with the most connections. A client that leaks them is heavy by no other
+/// Returns the hosts with the most connections. A client that leaks them is heavy by no other
 /// measure.
-fn write_addresses(json: &mut Json, clients: &[Client]) {
+fn hosts(clients: &[Client]) -> Vec<Host> {
     let mut counts: HashMap<IpAddr, u64> = HashMap::new();
     for client in clients {
         *counts.entry(client.connection.address.ip()).or_default() += 1;
     }
     let mut counts: Vec<(IpAddr, u64)> = counts.into_iter().collect();
     counts.sort_unstable_by_key(|(host, count)| (Reverse(*count), *host));
-    for (host, count) in counts.into_iter().take(MOST_ADDRESSES) {
-        json.object(|json| {
-            json.key("host").text(&host.to_string());
-            json.key("connections").integer(count);
-        });
-    }
+    let first = counts.into_iter().take(MOST_ADDRESSES);
+    first.map(|(host, connections)| Host { host: host.to_string(), connections }).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_admin_api::routes::Query as _;
     use serde_json::{Value, json};
 
     /// A client that has used 1 s of processor time and 1,000 of all else since time 0.
@@ -335,7 +328,7 @@ mod tests {
 
     fn ask(rates: &mut Rates, at_ms: u64, clients: &[Client], selection: Selection) -> Value {
         let now = Now { mono_ms: at_ms, wall_ms: at_ms as i64 };
-        serde_json::from_str(&rates.answer(now, clients, selection)).expect("JSON")
+        oxkeeper_admin_api::to_value(&rates.answer(now, clients, selection))
     }
 
     #[test]
@@ -397,7 +390,7 @@ mod tests {
             ("session", "-7", Some(Selection { session: Some(SessionId(-7)), ..usual })),
             ("session", "0x", None),
         ] {
-            let parsed = Selection::parse(|asked| (asked == key).then_some(text));
+            let parsed = Selection::parse(&ClientsQuery::from_pairs(&[(key.into(), text.into())]));
             assert_eq!(parsed.ok(), expected, "{key}={text}");
         }
     }

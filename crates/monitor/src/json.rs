@@ -1,159 +1,122 @@
 //! Writes JSON in the layout of Jackson's default pretty printer, which ZooKeeper's AdminServer
 //! uses: one member of an object a line, indented by two blanks, and arrays on one line.
 
-use oxkeeper_java_text::json::Escaped;
-use std::fmt::{self, Write as _};
-
 use crate::metrics::JavaDouble;
+use serde::{Serialize, Serializer};
+use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
+use std::io::{self, Write};
 
-/// Writes one value.
+/// Returns a value as Jackson prints it.
+///
+/// # Panics
+/// If it has a map whose keys are neither strings nor numbers, which would be our own bug.
+#[must_use]
+pub fn pretty(value: &impl Serialize) -> String {
+    let mut serializer = serde_json::Serializer::with_formatter(Vec::new(), Jackson::default());
+    value.serialize(&mut serializer).expect("the keys of maps are strings or numbers");
+    String::from_utf8(serializer.into_inner()).expect("JSON is UTF-8")
+}
+
+/// Jackson writes a double that is not finite as a string, and `serde_json` would write `null`.
+impl Serialize for JavaDouble {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.0.is_finite() {
+            serializer.serialize_f64(self.0)
+        } else {
+            serializer.collect_str(self)
+        }
+    }
+}
+
 #[derive(Default)]
-pub struct Json {
-    text: String,
-    /// For each open object or array: whether it has a member yet.
-    open: Vec<(Kind, bool)>,
-    /// A key was written and its value is next.
-    keyed: bool,
+struct Jackson {
+    /// The number of open objects. Arrays do not indent what is in them.
+    depth: usize,
+    /// Whether the innermost open object has no member yet.
+    is_empty: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Object,
-    Array,
+impl Jackson {
+    fn new_line<W: ?Sized + Write>(&self, out: &mut W) -> io::Result<()> {
+        write!(out, "\n{:1$}", "", 2 * self.depth)
+    }
 }
 
-impl Json {
-    /// The text; complete when everything that was begun has ended.
-    #[must_use]
-    pub fn into_text(self) -> String {
-        debug_assert!(self.open.is_empty());
-        self.text
+impl Formatter for Jackson {
+    fn write_f64<W: ?Sized + Write>(&mut self, out: &mut W, value: f64) -> io::Result<()> {
+        write!(out, "{}", JavaDouble(value))
     }
 
-    /// An object with what `fill` writes into it.
-    pub fn object(&mut self, fill: impl FnOnce(&mut Self)) {
-        self.nested(Kind::Object, fill);
-    }
-
-    /// An array with what `fill` writes into it.
-    pub fn array(&mut self, fill: impl FnOnce(&mut Self)) {
-        self.nested(Kind::Array, fill);
-    }
-
-    fn nested(&mut self, kind: Kind, fill: impl FnOnce(&mut Self)) {
-        self.begin_value();
-        self.text.push(if kind == Kind::Object { '{' } else { '[' });
-        self.open.push((kind, false));
-        fill(self);
-        let (_, has_members) = self.open.pop().expect("pushed above");
-        match kind {
-            Kind::Object if has_members => self.new_line(),
-            _ => self.text.push(' '),
-        }
-        self.text.push(if kind == Kind::Object { '}' } else { ']' });
-    }
-
-    /// The key of the next value, in an object.
-    pub fn key(&mut self, key: impl fmt::Display) -> &mut Self {
-        let (kind, has_members) = self.open.last_mut().expect("in an object");
-        debug_assert!(*kind == Kind::Object && !self.keyed);
-        if std::mem::replace(has_members, true) {
-            self.text.push(',');
-        }
-        self.new_line();
-        self.quote(&key.to_string());
-        self.text.push_str(" : ");
-        self.keyed = true;
-        self
-    }
-
-    /// A text.
-    pub fn text(&mut self, text: &str) {
-        self.begin_value();
-        self.quote(text);
-    }
-
-    /// A whole number.
-    pub fn integer(&mut self, number: impl Into<i128>) {
-        self.begin_value();
-        let _ = write!(self.text, "{}", number.into());
-    }
-
-    /// A decimal, as Java prints a double; those that are no numbers become texts.
-    pub fn decimal(&mut self, number: f64) {
-        if number.is_finite() {
-            self.begin_value();
-            let _ = write!(self.text, "{}", JavaDouble(number));
-        } else {
-            self.text(&JavaDouble(number).to_string());
+    fn write_char_escape<W: ?Sized + Write>(
+        &mut self,
+        out: &mut W,
+        escape: CharEscape,
+    ) -> io::Result<()> {
+        match escape {
+            CharEscape::AsciiControl(byte) => write!(out, "\\u{byte:04X}"),
+            other => CompactFormatter.write_char_escape(out, other),
         }
     }
 
-    /// true or false.
-    pub fn boolean(&mut self, value: bool) {
-        self.begin_value();
-        self.text.push_str(if value { "true" } else { "false" });
+    fn begin_array_value<W: ?Sized + Write>(&mut self, out: &mut W, first: bool) -> io::Result<()> {
+        out.write_all(if first { b" " } else { b", " })
     }
 
-    /// null.
-    pub fn null(&mut self) {
-        self.begin_value();
-        self.text.push_str("null");
+    fn end_array<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
+        out.write_all(b" ]")
     }
 
-    fn begin_value(&mut self) {
-        if std::mem::take(&mut self.keyed) {
-            return;
-        }
-        if let Some((kind, has_members)) = self.open.last_mut() {
-            debug_assert!(*kind == Kind::Array, "a value in an object has a key");
-            self.text.push_str(if std::mem::replace(has_members, true) { ", " } else { " " });
-        }
+    fn begin_object<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
+        (self.depth, self.is_empty) = (self.depth + 1, true);
+        out.write_all(b"{")
     }
 
-    /// Arrays do not indent what is in them.
-    fn new_line(&mut self) {
-        let depth = self.open.iter().filter(|(kind, _)| *kind == Kind::Object).count();
-        self.text.push('\n');
-        self.text.extend(std::iter::repeat_n("  ", depth));
+    fn begin_object_key<W: ?Sized + Write>(&mut self, out: &mut W, first: bool) -> io::Result<()> {
+        self.is_empty = false;
+        out.write_all(if first { b"" } else { b"," })?;
+        self.new_line(out)
     }
 
-    fn quote(&mut self, text: &str) {
-        if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
-            let _ = write!(self.text, "\"{}\"", Escaped(text));
-        } else {
-            self.text.extend(["\"", text, "\""]);
-        }
+    fn begin_object_value<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
+        out.write_all(b" : ")
+    }
+
+    fn end_object<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
+        self.depth -= 1;
+        if std::mem::take(&mut self.is_empty) { out.write_all(b" ") } else { self.new_line(out) }?;
+        out.write_all(b"}")
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     #[test]
     fn the_layout_is_that_of_jackson() {
-        let mut json = Json::default();
-        json.object(|json| {
-            json.key("empty").array(|_| {});
-            json.key("none").object(|_| {});
-            json.key("numbers")
-                .array(|json| [1, -2].into_iter().for_each(|number| json.integer(number)));
-            json.key("connections").array(|json| {
-                for address in ["a", "b"] {
-                    json.object(|json| {
-                        json.key("address").text(address);
-                        json.key("deep").object(|json| json.key("x").decimal(11.0));
-                    });
-                }
-            });
-            json.key("nan").decimal(f64::NAN);
-            json.key("large").decimal(1e10);
-            json.key("error").null();
-        });
+        #[derive(Serialize)]
+        struct Sample {
+            empty: Value,
+            none: Value,
+            numbers: [i32; 2],
+            connections: [Value; 2],
+            nan: JavaDouble,
+            large: f64,
+            error: (),
+        }
+        let sample = Sample {
+            empty: json!([]),
+            none: json!({}),
+            numbers: [1, -2],
+            connections: ["a", "b"].map(|address| json!({"address": address, "deep": {"x": 11.0}})),
+            nan: JavaDouble(f64::NAN),
+            large: 1e10,
+            error: (),
+        };
         // The layout of what AdminServer 3.9.5 sends for `connections` and `monitor`.
         assert_eq!(
-            json.into_text(),
+            pretty(&sample),
             "{\n  \"empty\" : [ ],\n  \"none\" : { },\n  \"numbers\" : [ 1, -2 ],\n  \
              \"connections\" : [ {\n    \"address\" : \"a\",\n    \"deep\" : {\n      \"x\" : \
              11.0\n    }\n  }, {\n    \"address\" : \"b\",\n    \"deep\" : {\n      \"x\" : \
@@ -164,10 +127,8 @@ mod tests {
 
     #[test]
     fn texts_are_escaped() {
-        let mut json = Json::default();
-        json.text("a\"b\\c/\u{8}\t\n\u{c}\r\u{1b}\u{0}é<script>\u{7f}");
         assert_eq!(
-            json.into_text(),
+            pretty(&"a\"b\\c/\u{8}\t\n\u{c}\r\u{1b}\u{0}é<script>\u{7f}"),
             "\"a\\\"b\\\\c/\\b\\t\\n\\f\\r\\u001B\\u0000é<script>\u{7f}\""
         );
     }

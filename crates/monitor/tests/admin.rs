@@ -2,11 +2,14 @@
 //! 3.9.5 (see `vectors/admin/capture.sh`). Commands of a standalone server are compared live in
 //! compat-tests.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use oxkeeper_admin_api::routes::Route;
 use oxkeeper_monitor::admin::commands::{
-    AdminCommand, AdminView, MemberView, ObserverView, QuorumView, Traffic, answer, data, own_error,
+    AdminCommand, AdminView, MemberView, ObserverView, QuorumView, Traffic,
 };
+use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::four_letter::{MetricsView, Mode, ServerView, Statistics};
 use oxkeeper_monitor::metrics::{GaugeValues, Metrics};
 use oxkeeper_proto::Zxid;
@@ -49,7 +52,7 @@ fn said(command: AdminCommand, quorum: &QuorumView, server: &ServerView<'_>) -> 
         uptime_ms: 0,
         monotonic_less_wall_ms: 0,
     };
-    answer(command.name(), own_error(command, &view), None, |json| data(command, &view, json))
+    responses::of_view(command, &view)
 }
 
 fn captured(role: &str, command: AdminCommand) -> String {
@@ -146,4 +149,16 @@ fn a_leader_shows_its_proposals() {
     let monitor: Value =
         serde_json::from_str(&said(AdminCommand::Monitor, &quorum(2), &server)).expect("JSON");
     assert_eq!(monitor["peer_state"], Value::String("leading - broadcast".to_owned()));
+}
+
+#[test]
+fn the_reference_lists_every_endpoint_and_no_other() {
+    let rows =
+        include_str!("../../../docs/admin-api.md").lines().filter(|line| line.starts_with("| `"));
+    let first_cells = rows.filter_map(|row| row.split('|').nth(1));
+    let listed: BTreeSet<&str> =
+        first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let names = AdminCommand::ALL.iter().flat_map(|command| command.names()).copied();
+    let served = Route::ALL.iter().map(|route| route.path()).chain(names).collect();
+    assert_eq!(listed, served);
 }

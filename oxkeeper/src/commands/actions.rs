@@ -4,6 +4,7 @@ use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::Local;
 use crate::{java, load, locate, manual, output, preflight, when, words};
 use clap::ArgMatches;
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_proto::Zxid;
@@ -85,8 +86,9 @@ pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     }
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
-    let answer = words::ask(&host, port, word, wait(matches))?.replace(is_control, "\u{fffd}");
+    let answer = words::ask(&host, port, word, wait(matches))?;
+    let answer =
+        Escaped::new(answer, Notation::Placeholder('\u{fffd}')).keeping(&['\n', '\t']).to_string();
     let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
     if answer.starts_with(&format!("{word} is not executed because")) {

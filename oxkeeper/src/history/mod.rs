@@ -290,15 +290,8 @@ fn unknown_session(session: SessionId, query: &Query) -> String {
     )
 }
 
-/// Reads an id as `cons` and logs print it, in hexadecimal, or as the AdminServer does, in decimal.
 fn parse_session(given: &str) -> Result<SessionId, Failure> {
-    let text = given.trim();
-    let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok().map(u64::cast_signed);
-    let id = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-        Some(digits) => hexadecimal(digits),
-        None => text.parse().ok().or_else(|| text.parse().ok().map(u64::cast_signed)),
-    };
-    id.or_else(|| hexadecimal(text)).map(SessionId).ok_or_else(|| {
+    given.parse().map_err(|_| {
         Failure::usage(format!("{given} is no session id: give it as 0x100001234560000"))
     })
 }

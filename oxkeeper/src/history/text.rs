@@ -3,6 +3,7 @@
 
 use super::{Printer, masked};
 use crate::calendar::Local;
+use oxkeeper_base::escape::{Escaped, Notation, is_unsafe};
 use oxkeeper_cli::{export, permissions};
 use oxkeeper_history::{
     Action, Client, Data, Ending, Entry, Event, Fact, Kind, Line, Moment, Note, Value, difference,
@@ -288,22 +289,9 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
 }
 
 fn escaped(text: &str, keeps_tabs: bool) -> Cow<'_, str> {
-    let is_active = |character: char| match character {
-        '\t' => !keeps_tabs,
-        // Separators of lines, and marks that change the direction of the text after them.
-        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
-        _ => character.is_control(),
-    };
-    if !text.contains(is_active) {
+    if !text.contains(is_unsafe) {
         return text.into();
     }
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        if is_active(character) {
-            let _ = write!(shown, "\\u{:04x}", u32::from(character));
-        } else {
-            shown.push(character);
-        }
-    }
-    shown.into()
+    let kept: &[char] = if keeps_tabs { &['\t'] } else { &[] };
+    Escaped::new(text, Notation::Json).keeping(kept).to_string().into()
 }

@@ -3,11 +3,11 @@
 
 use crate::members::survey;
 use crate::words;
+use oxkeeper_admin_api::health::{self, Health};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::Kind;
 use oxkeeper_zab::Member;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
@@ -51,10 +51,10 @@ impl View {
     /// Reads the answers to `srvr` and `hlth`. `None` if the server has no leader, since it then
     /// acknowledges no write.
     pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
-        let health: Value = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        let health: Health = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let (id, members) = members_in_health(&health);
-        let mut findings = health["findings"].as_array().into_iter().flatten();
-        let leader = health["leader"].as_i64();
+        let mut findings = health.findings.iter();
+        let leader = health.leader;
         let role = match Srvr(srvr).mode()? {
             "standalone" => Role::Standalone,
             "leader" => Role::Leader,
@@ -68,7 +68,7 @@ impl View {
             port,
             role,
             was_member: Srvr(srvr).zxid().is_some_and(|zxid| zxid.epoch() > 0)
-                || findings.any(|finding| finding["kind"] == Kind::MemberFiles.name()),
+                || findings.any(|finding| finding.kind == Kind::MemberFiles.name()),
             id,
             members,
         })
@@ -92,9 +92,9 @@ impl View {
 pub type Membership = (Option<i64>, BTreeMap<i64, Listed>);
 
 /// Reads the answer to `hlth`, which has the members even without a leader.
-pub fn members_in_health(health: &Value) -> Membership {
-    let listed = || health["members"].as_array().into_iter().flatten();
-    let id = listed().find(|it| it["is_self"] == true).and_then(|it| it["sid"].as_i64());
+pub fn members_in_health(health: &Health) -> Membership {
+    let listed = || health.members.iter();
+    let id = listed().find(|it| it.is_self).map(|it| it.sid);
     (id, listed().filter_map(listed_in_health).collect())
 }
 
@@ -108,12 +108,11 @@ pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
     )
 }
 
-fn listed_in_health(member: &Value) -> Option<(i64, Listed)> {
-    let address = |key: &str| words::address(member[key].as_str()?).ok();
-    let (host, quorum_port) = address("address")?;
-    let client = address("client").filter(|_| is_plain());
-    let is_up = member["state"] == "up";
-    Some((member["sid"].as_i64()?, Listed { host, quorum_port, client, is_up }))
+fn listed_in_health(member: &health::Member) -> Option<(i64, Listed)> {
+    let (host, quorum_port) = words::address(&member.address).ok()?;
+    let client = words::address(&member.client).ok().filter(|_| is_plain());
+    let is_up = member.state == "up";
+    Some((member.sid, Listed { host, quorum_port, client, is_up }))
 }
 
 fn listed_in_config(member: &Member) -> Option<Listed> {

@@ -1,7 +1,7 @@
 //! The AdminServer: answers HTTP requests from the state of the running server.
 //!
 //! It listens from the beginning of a start to the end of a stop. In between,
-//! [`AdminServer::attach`] connects it with the server. `admin::commands` prints the answers,
+//! [`AdminServer::attach`] connects it with the server. `admin::responses` prints the answers,
 //! [`console`] has the console page. [`guard`] decides who may ask for what.
 
 mod answers;
@@ -28,21 +28,28 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use guard::{Action, Refusal};
 use log::{info, warn};
+use oxkeeper_admin_api::commands::{Restored, TraceMask};
+use oxkeeper_admin_api::routes::{
+    LeaderMoved, LogLevel, LogLevelQuery, Route, SnapshotQuery, StopQuery, TraceMaskQuery,
+};
+use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
 use oxkeeper_monitor::admin::commands::{
-    self, AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
+    AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
 };
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
 use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::admin::page::Page;
 use oxkeeper_monitor::admin::rate_limiter::RateLimiter;
+use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::four_letter::{Mode, environment};
 use oxkeeper_monitor::health::{Health, Serving};
-use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::json::pretty;
 use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
 use oxkeeper_proto::{SessionId, Zxid, perms};
 use oxkeeper_replica::java_address::JavaAddress;
 use oxkeeper_zab::{Member, MemberAddress, Role};
+use serde::Serialize;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
@@ -171,8 +178,7 @@ impl AdminServer {
     }
 
     fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
-        let refuse =
-            |status, error: &str| json(status, commands::answer(name, None, Some(error), |_| {}));
+        let refuse = |status, error: &str| json(status, responses::failure(name, error));
         let Some(command) = AdminCommand::find(name) else {
             return refuse(200, &format!("Unknown command: {name}"));
         };
@@ -234,7 +240,7 @@ impl AdminServer {
         let name = AdminCommand::Snapshot.name();
         let refuse = |status, why: &str| {
             warn!("{why}");
-            json(status, commands::answer(name, None, None, |_| {}))
+            json(status, responses::success(name, ()))
         };
         let services = &attached.services;
         if !self.config.snapshot_enabled {
@@ -250,8 +256,10 @@ impl AdminServer {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return refuse(429, "Snapshot request was rate limited");
         }
-        let streaming =
-            request.parameter("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let streaming = request
+            .parameters::<SnapshotQuery>()
+            .streaming
+            .is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let taken = attached.snapshots.take(&attached.dispatcher).and_then(|(zxid, path)| {
             let file = File::open(path)?;
             let length = file.metadata()?.len();
@@ -267,7 +275,7 @@ impl AdminServer {
                         content,
                     }
                 } else {
-                    json(200, commands::answer(name, None, None, |_| {}))
+                    json(200, responses::success(name, ()))
                 };
                 response
                     .with("last_zxid", zxid.to_string())
@@ -290,7 +298,7 @@ impl AdminServer {
         let name = AdminCommand::Restore.name();
         let refuse = |status, why: &str| {
             warn!("{why}");
-            json(status, commands::answer(name, None, None, |_| {}))
+            json(status, responses::success(name, ()))
         };
         let services = &attached.services;
         if !self.config.restore_enabled {
@@ -308,7 +316,7 @@ impl AdminServer {
         }
         if services.config.ensemble.is_some() {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-            return json(500, commands::answer(name, None, Some(RESTORE_BY_HAND), |_| {}));
+            return json(500, responses::failure(name, RESTORE_BY_HAND));
         }
         let begun = Instant::now();
         body.allow(RESTORE_TIME);
@@ -344,7 +352,7 @@ impl AdminServer {
                 .metrics
                 .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
         }
-        json(200, commands::answer(name, None, None, |json| json.key("last_zxid").integer(zxid.0)))
+        json(200, responses::success(name, Restored { last_zxid: zxid.0 }))
     }
 }
 
@@ -386,31 +394,32 @@ impl Handler for AdminServer {
             Some(rest) => return self.command(&rest[1..], request, body),
             None => {}
         }
+        let route = Route::find(path);
         if path.starts_with("/api/")
-            && path != "/api/health"
-            && let Err(refusal) =
+            && route != Some(Route::Health)
+            && let Err((status, error)) =
                 guard::check_site(&self.config, &self.host, request, Action::Guarded)
         {
-            return one_field("error", Err(refusal));
+            return refuse(status, error);
         }
         let attached = self.attached();
-        match path {
-            "/livez" => liveness(attached.as_deref()),
-            "/readyz" => super::membership::readiness(
+        match route {
+            Some(Route::Livez) => liveness(attached.as_deref()),
+            Some(Route::Readyz) => super::membership::readiness(
                 probe(&health_of(attached.as_deref(), request), false),
                 attached.as_deref().map(|attached| &*attached.dispatcher),
             ),
-            "/quorumz" => probe(&health_of(attached.as_deref(), request), true),
-            "/api/health" => json(200, health_of(attached.as_deref(), request).json()),
-            "/metrics" => metrics(attached.as_deref(), request),
-            "/api/beans" => {
+            Some(Route::Quorumz) => probe(&health_of(attached.as_deref(), request), true),
+            Some(Route::Health) => json(200, health_of(attached.as_deref(), request).json()),
+            Some(Route::Metrics) => metrics(attached.as_deref(), request),
+            Some(Route::Beans) => {
                 let _turn = unpoisoned(self.turn.lock());
                 beans::answer(attached.as_deref(), request)
             }
-            "/api/log_level" => self.log_level(attached.as_deref(), request),
-            "/api/move_leader" => self.move_leader(attached.as_deref(), request),
-            "/api/disconnect" => order(attached.as_deref(), request, Order::Disconnect),
-            "/api/end_session" => order(attached.as_deref(), request, Order::End),
+            Some(Route::LogLevel) => self.log_level(attached.as_deref(), request),
+            Some(Route::MoveLeader) => self.move_leader(attached.as_deref(), request),
+            Some(Route::Disconnect) => order(attached.as_deref(), request, Order::Disconnect),
+            Some(Route::EndSession) => order(attached.as_deref(), request, Order::End),
             _ if self.config.console_enabled => console::handle(
                 &self.page,
                 &self.config,
@@ -492,13 +501,16 @@ fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
     }
 }
 
-/// Answers with one text, or with the error.
-fn one_field(key: &str, outcome: Result<&str, Refusal>) -> Response {
-    let (status, key, text) =
-        outcome.map_or_else(|(status, error)| (status, "error", error), |text| (200, key, text));
-    let mut out = Json::default();
-    out.object(|json| json.key(key).text(text));
-    json(status, out.into_text())
+/// Answers in Jackson's layout.
+fn answer(outcome: Result<impl Serialize, Refusal>) -> Response {
+    match outcome {
+        Ok(response) => json(200, pretty(&response)),
+        Err((status, error)) => refuse(status, error),
+    }
+}
+
+fn refuse(status: u16, error: &str) -> Response {
+    json(status, pretty(&ErrorResponse::new(error)))
 }
 
 /// The operations that ZooKeeper does not have.
@@ -510,9 +522,10 @@ impl AdminServer {
                 return Err((403, "this is off: oxkeeper.admin.logLevel.enabled=false"));
             }
             let level = request
-                .parameter("level")
+                .parameters::<LogLevelQuery>()
+                .level
                 .filter(|word| !word.is_empty())
-                .map(str::parse)
+                .map(|word| word.parse())
                 .transpose();
             let level = level.map_err(|_| {
                 (
@@ -541,14 +554,13 @@ impl AdminServer {
                 .map(drop),
         };
         let level = log::max_level().to_string().to_ascii_lowercase();
-        one_field("level", outcome.map(|()| level.as_str()))
+        answer(outcome.map(|()| LogLevel { level }))
     }
 
     /// Lets another server lead if this one does, and this one otherwise.
     fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
         if request.method != "POST" {
-            return one_field("leader", Err((405, "the leader is moved with POST")))
-                .with("Allow", "POST");
+            return refuse(405, "the leader is moved with POST").with("Allow", "POST");
         }
         let change = |attached: &Attached| {
             if !self.config.move_leader_enabled {
@@ -570,17 +582,18 @@ impl AdminServer {
             }
             Ok(if wish == Wish::Lead { "this server" } else { "another server" })
         };
-        one_field("leader", operate(attached, request, "moveLeader", change))
+        answer(
+            operate(attached, request, "moveLeader", change).map(|leader| LeaderMoved { leader }),
+        )
     }
 }
 
 /// Closes a connection or ends a session.
 fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Response {
     if request.method != "POST" {
-        return one_field("error", Err((405, "a client is stopped with POST")))
-            .with("Allow", "POST");
+        return refuse(405, "a client is stopped with POST").with("Allow", "POST");
     }
-    let Some(attached) = attached else { return one_field("error", Err((503, NOT_SERVING))) };
+    let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
     let mut ids = Vec::new();
     let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
         |(status, error)| {
@@ -589,18 +602,19 @@ fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Respon
         },
     );
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
-    let is_now = order == Order::End && request.parameter("now") == Some("true");
+    let StopQuery { session, address, now } = request.parameters();
+    let is_now = order == Order::End && now.as_deref() == Some("true");
     let order = if is_now { Order::EndNow } else { order };
-    let target = request.parameter("session").or_else(|| request.parameter("address"));
-    value(attached.on_call.order(&operator, admission, order, target.unwrap_or_default()))
+    let target = session.or(address).unwrap_or_default();
+    one_line(attached.on_call.order(&operator, admission, order, &target))
 }
 
-/// Answers with a JSON value, or with the error.
-fn value(outcome: Result<serde_json::Value, on_call::Refusal>) -> Response {
+/// Answers on one line, as the routes that share their responses with the command line do.
+fn one_line(outcome: Result<impl Serialize, on_call::Refusal>) -> Response {
     match outcome {
-        Ok(value) => json(200, format!("{value}\n")),
+        Ok(response) => json(200, to_line(&response) + "\n"),
         Err(on_call::Refusal(status, error)) => {
-            json(status, format!("{}\n", serde_json::json!({"error": error})))
+            json(status, to_line(&ErrorResponse::new(error)) + "\n")
         }
     }
 }
@@ -624,8 +638,8 @@ fn operate<T>(
 
 fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
     let name = AdminCommand::SetTraceMask.name();
-    let refuse = |error: String| json(200, commands::answer(name, Some(&error), None, |_| {}));
-    let Some(text) = request.parameter("traceMask") else {
+    let refuse = |error: String| json(200, responses::own_failure(name, &error));
+    let Some(text) = request.parameters::<TraceMaskQuery>().trace_mask else {
         return refuse("setTraceMask requires long traceMask argument".to_owned());
     };
     let Ok(mask) = text.parse::<i64>() else {
@@ -634,7 +648,7 @@ fn set_trace_mask(attached: Option<&Attached>, request: &Request) -> Response {
     if let Some(attached) = attached {
         attached.services.trace_mask.store(mask, Ordering::Relaxed);
     }
-    json(200, commands::answer(name, None, None, |json| json.key("tracemask").integer(mask)))
+    json(200, responses::success(name, TraceMask { tracemask: mask }))
 }
 
 /// Answers commands that need no server before one is attached.
@@ -656,7 +670,7 @@ fn without_server(command: AdminCommand) -> String {
         uptime_ms: 0,
         monotonic_less_wall_ms: 0,
     };
-    commands::answer(command.name(), None, None, |json| commands::data(command, &view, json))
+    responses::of_view(command, &view)
 }
 
 impl Attached {

@@ -34,8 +34,9 @@ use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};
 use gate::Gate;
+use oxkeeper_admin_api::members::Request;
+use oxkeeper_admin_api::to_line;
 use oxkeeper_proto::SessionId;
-use serde_json::Value;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
@@ -141,7 +142,8 @@ impl OnCall {
             return false;
         }
         // ZooKeeper and Oxkeeper 0.2.0 do not tell. They count if they can be reached.
-        let answers = members.ask(&others, r#"{"ask":"serving"}"#.into(), || self.is_stopping());
+        let answers =
+            members.ask(&others, to_line(&Request::Serving).into(), || self.is_stopping());
         let outside = [Err(Missing::Unreachable), Ok(b"false".to_vec())];
         let serves = |sid| {
             let mut answers = others.iter().zip(&answers);
@@ -176,9 +178,4 @@ pub fn shortened(text: &str, most_characters: usize) -> String {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),
     }
-}
-
-/// Returns the elements of a JSON array, and none for any other value.
-fn elements(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }

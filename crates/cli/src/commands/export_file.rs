@@ -69,11 +69,8 @@ impl Node {
         let kind = match &value["ttlMs"] {
             Value::Null if value["container"] == true => Kind::Container,
             Value::Null if !value["ephemeral"].is_null() => {
-                let digits = value["ephemeral"].as_str().and_then(|owner| owner.strip_prefix("0x"));
-                Kind::Ephemeral(
-                    digits.and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
-                        as i64,
-                )
+                let owner = value["ephemeral"].as_str().and_then(|owner| owner.parse().ok());
+                Kind::Ephemeral(owner.unwrap_or(oxkeeper_proto::SessionId::NONE).0)
             }
             Value::Null => Kind::Persistent,
             ttl_ms => match ttl_ms.as_i64() {

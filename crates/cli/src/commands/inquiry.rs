@@ -3,23 +3,34 @@
 
 use super::Context;
 use crate::failure::Failure;
+use oxkeeper_admin_api::on_call::{Connection, Inquiry};
+use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
+use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::client::Operation;
 use oxkeeper_proto::inquiry::{LONGEST_BYTES, MARK};
 use oxkeeper_proto::{ErrorCode, OpCode};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
 use unicode_width::UnicodeWidthStr as _;
 
 /// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
-pub(super) fn send(context: &Context<'_>, question: &Value) -> Result<Option<Value>, Failure> {
-    let text = question.to_string();
+pub(super) fn send<T: DeserializeOwned>(
+    context: &Context<'_>,
+    question: &Inquiry,
+) -> Result<Option<Result<T, ErrorResponse>>, Failure> {
+    let text = to_line(question);
     if text.len() > LONGEST_BYTES {
         return Err(Failure::refused("The argument is too long."));
     }
     let body = [MARK, text.as_bytes()].concat();
     let operation = Operation::Raw { op: OpCode::WHO_AM_I, body: &body, watch: None };
+    let read = |text: &[u8]| match serde_json::from_slice(text) {
+        Ok(refusal) => Ok(Err(refusal)),
+        Err(_) => serde_json::from_slice(text).map(Ok),
+    };
     match context.session.call_unchecked("", |zk| zk.call(&operation)) {
         Ok(reply) => {
-            reply.strip_prefix(MARK).map(serde_json::from_slice).transpose().map_err(|error| {
+            reply.strip_prefix(MARK).map(read).transpose().map_err(|error| {
                 Failure::refused(format!("The server's answer is no JSON: {error}"))
             })
         }
@@ -33,35 +44,39 @@ pub(super) fn send(context: &Context<'_>, question: &Value) -> Result<Option<Val
 }
 
 /// Turns a refusal into a failure.
-pub(super) fn granted(answer: Value) -> Result<Value, Failure> {
-    match answer["error"].is_string() {
-        true => Err(Failure::refused(cell(&answer["error"]))),
-        false => Ok(answer),
-    }
-}
-
-pub(super) fn elements(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+pub(super) fn granted<T>(answer: Result<T, ErrorResponse>) -> Result<T, Failure> {
+    answer.map_err(|refusal| Failure::refused(cell(refusal.error)))
 }
 
 /// Formats a value for one line. Clients choose names and identities, so no control character
 /// stays: a line feed would forge a row, also in a file.
-pub(super) fn cell(value: &Value) -> String {
-    let escaped = |character: char| match character.is_control() {
-        true => format!("\\u{:04x}", u32::from(character)),
-        false => character.to_string(),
-    };
-    match value {
-        Value::String(text) => text.chars().map(escaped).collect(),
-        Value::Array(all) if !all.is_empty() => all.iter().map(cell).collect::<Vec<_>>().join(","),
-        Value::Null | Value::Array(_) => "-".to_owned(),
-        other => other.to_string(),
-    }
+pub(super) fn cell(value: impl Display) -> String {
+    Escaped::new(value, Notation::Json).to_string()
+}
+
+/// Formats a value that may be unknown.
+pub(super) fn optional(value: Option<impl Display>) -> String {
+    value.map_or("-".to_owned(), cell)
+}
+
+pub(super) fn list(values: &[String]) -> String {
+    optional((!values.is_empty()).then(|| values.join(",")))
+}
+
+/// Returns the cells SESSION, ADDRESS, IDENTITY, MEMBER and CONNECTED.
+pub(super) fn client_cells(OnMember { item, member }: &OnMember<Connection>) -> [String; 5] {
+    [
+        optional(item.session.map(|session| session.0)),
+        cell(&item.address),
+        list(&item.identities),
+        optional(*member),
+        span(item.connected_ms.try_into().ok()),
+    ]
 }
 
 /// Formats milliseconds in their two largest units.
-pub(super) fn span(ms: &Value) -> String {
-    match ms.as_u64().map(|ms| ms / 1000) {
+pub(super) fn span(ms: Option<u64>) -> String {
+    match ms.map(|ms| ms / 1000) {
         None => "-".to_owned(),
         Some(s @ ..60) => format!("{s}s"),
         Some(s @ ..3600) => format!("{}m{:02}s", s / 60, s % 60),
@@ -89,9 +104,9 @@ pub(super) fn table<const N: usize>(
 }
 
 /// Returns a sentence for each member that has not answered.
-pub(super) fn missing_members(answer: &Value) -> impl Iterator<Item = String> {
-    elements(&answer["missing"]).iter().map(|missing| {
-        let (member, cause) = (cell(&missing["member"]), cell(&missing["cause"]));
+pub(super) fn missing_members(missing: &[MissingMember]) -> impl Iterator<Item = String> {
+    missing.iter().map(|missing| {
+        let (member, cause) = (missing.member, cell(&missing.cause));
         format!("Member {member} does not answer, so its clients are unknown: {cause}.")
     })
 }

@@ -1,9 +1,11 @@
 //! `disconnect` and `endsession`: stop another client, whichever member it is connected to.
 
-use super::inquiry::{self, cell, elements, span, table};
+use super::inquiry::{self, client_cells, span, table};
 use super::{Arguments, Context};
 use crate::failure::Failure;
-use serde_json::{Value, json};
+use oxkeeper_admin_api::on_call::{HasEnded, Inquiry, Stopped};
+use oxkeeper_admin_api::to_value;
+use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
 /// Interval at which the server is asked whether the session has ended.
@@ -11,54 +13,50 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// How much longer than announced the end may take, for instance through an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn ask(context: &Context<'_>, question: &Value) -> Result<Value, Failure> {
+fn ask<T: DeserializeOwned>(context: &Context<'_>, question: &Inquiry) -> Result<T, Failure> {
     let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which cannot do that. Ask a \
                   member that runs Oxkeeper 0.2.0 or later.";
     inquiry::granted(inquiry::send(context, question)?.ok_or(Failure::refused(unable))?)
 }
 
 /// Returns the lines that name the closed connections.
-fn closed(answer: &Value) -> Vec<String> {
-    let row = |client: &Value| {
-        let [session, address, identity, member] =
-            ["session", "address", "identities", "member"].map(|key| cell(&client[key]));
-        [session, address, identity, member, span(&client["connected_ms"])]
-    };
-    let mut lines = vec![format!("Connections closed: {}.", cell(&answer["closed_count"]))];
-    if let clients @ [_, ..] = elements(&answer["closed"]) {
+fn closed(answer: &Stopped) -> Vec<String> {
+    let mut lines = vec![format!("Connections closed: {}.", answer.closed_count)];
+    if !answer.closed.is_empty() {
         let titles = ["SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED"];
-        lines.extend(table(titles, clients.iter().map(row)));
+        lines.extend(table(titles, answer.closed.iter().map(client_cells)));
     }
-    lines.extend(inquiry::missing_members(answer));
+    lines.extend(inquiry::missing_members(&answer.missing));
     lines
 }
 
 pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let answer = ask(context, &json!({"ask": "disconnect", "target": arguments.operand(1)}))?;
-    context.say(|| closed(&answer).join("\n"), || answer.clone());
+    let answer = ask(context, &Inquiry::Disconnect { target: arguments.operand(1).to_owned() })?;
+    context.say(|| closed(&answer).join("\n"), || to_value(&answer));
     Ok(())
 }
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (target, is_now) = (arguments.operand(1), arguments.given.has("f"));
-    let mut answer = ask(context, &json!({"ask": "end", "target": target, "now": is_now}))?;
-    let session = cell(&answer["session"]);
+    let (target, now) = (arguments.operand(1), arguments.given.has("f"));
+    let mut answer: Stopped = ask(context, &Inquiry::End { target: target.to_owned(), now })?;
     let mut lines = closed(&answer);
-    let waits = answer["has_ended"] != true;
+    let ending =
+        answer.ending.as_mut().ok_or(Failure::refused("The server's answer is incomplete."))?;
+    let (session, waits) = (ending.session.0, !ending.has_ended);
     if waits {
-        let within = span(&answer["within_ms"]);
+        let within = span(Some(ending.within_ms));
         lines.push(format!("Waiting until the client has noticed, for up to {within}."));
     }
-    if waits && answer["is_told_first"] == false {
+    if waits && !ending.is_told_first {
         lines.push("At a member that does not answer, the client gets no warning.".to_owned());
     }
     if !context.console.is_json {
         context.console.line(&lines.join("\n"));
         context.console.flush();
     }
-    let within = Duration::from_millis(answer["within_ms"].as_u64().unwrap_or(0));
+    let within = Duration::from_millis(ending.within_ms);
     let deadline = Instant::now() + within + PATIENCE;
-    while answer["has_ended"] != true {
+    while !ending.has_ended {
         if Instant::now() > deadline {
             return Err(Failure::refused(format!(
                 "Session {session} has not ended. The log of the member that took the order will \
@@ -67,12 +65,12 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
         }
         std::thread::sleep(INTERVAL);
         // The server goes on with the order while this client reconnects.
-        match ask(context, &json!({"ask": "has_ended", "target": target})) {
-            Ok(told) => answer["has_ended"] = told["has_ended"].clone(),
+        match ask(context, &Inquiry::HasEnded { target: target.to_owned() }) {
+            Ok(HasEnded { has_ended }) => ending.has_ended = has_ended,
             Err(failure) if !context.session.is_alive() => return Err(failure),
             Err(_) => {}
         }
     }
-    context.say(|| format!("Session {session} has ended."), || answer.clone());
+    context.say(|| format!("Session {session} has ended."), || to_value(&answer));
     Ok(())
 }

@@ -1,14 +1,15 @@
 //! `who`: the holder of a lock, those who wait for it, and those who watch it.
 
-use super::inquiry::{self, cell, elements, span, table};
+use super::inquiry::{self, cell, client_cells, list, optional, span, table};
 use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
 use crate::path;
+use oxkeeper_admin_api::on_call::{Inquiry, Owner, Watcher, Who};
+use oxkeeper_admin_api::{ErrorResponse, Session, to_value};
 use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_proto::lock_order::{Roles, Ticket};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, SessionId};
-use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Number of requests in flight.
@@ -24,41 +25,37 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let whole =
         if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
     let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-    let mut answer = match inquiry::send(context, &json!({"ask": "who", "path": whole}))? {
-        Some(answer) if answer["status"] == 404 => return Err(refused(ErrorCode::NO_NODE)),
-        Some(answer) if answer["status"] == 403 => return Err(refused(ErrorCode::NO_AUTH)),
+    let mut answer = match inquiry::send(context, &Inquiry::Who { path: whole })? {
+        Some(Err(ErrorResponse { status: Some(404), .. })) => {
+            return Err(refused(ErrorCode::NO_NODE));
+        }
+        Some(Err(ErrorResponse { status: Some(403), .. })) => {
+            return Err(refused(ErrorCode::NO_AUTH));
+        }
         Some(answer) => without_chroot(inquiry::granted(answer)?, &chroot),
         None => from_tree(context, path)?,
     };
     // The id of a session begins with the number of the member that has opened it.
-    for row in answer["ephemerals"].as_array_mut().into_iter().flatten() {
-        let digits = row["session"].as_str().and_then(|id| id.strip_prefix("0x"));
-        let id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        if let (Some(id), Some(fields)) = (id, row.as_object_mut()) {
-            fields.insert("opened_on".to_owned(), SessionId(id.cast_signed()).server_id().into());
-        }
+    for row in &mut answer.ephemerals {
+        row.opened_on = row.session.map(|session| session.0.server_id());
     }
-    context.say(|| lines(&answer).join("\n"), || answer.clone());
+    context.say(|| lines(&answer).join("\n"), || to_value(&answer));
     Ok(())
 }
 
 /// Makes the paths of an answer those of the client. A watch above the chroot shows as one on `/`.
-fn without_chroot(mut answer: Value, chroot: &str) -> Value {
-    let cut = |object: &mut Value| {
-        if let Some(Value::String(path)) = object.get_mut("path") {
-            let below = path.strip_prefix(chroot).filter(|below| below.starts_with('/'));
-            *path = below.unwrap_or("/").to_owned();
-        }
-    };
-    cut(&mut answer);
-    for key in ["ephemerals", "watchers"] {
-        answer[key].as_array_mut().into_iter().flatten().for_each(cut);
+fn without_chroot(mut answer: Who, chroot: &str) -> Who {
+    let owned = answer.ephemerals.iter_mut().map(|row| &mut row.path);
+    let watched = answer.watchers.iter_mut().map(|row| &mut row.path);
+    for path in owned.chain(watched).chain([&mut answer.path]) {
+        let below = path.strip_prefix(chroot).filter(|below| below.starts_with('/'));
+        *path = below.unwrap_or("/").to_owned();
     }
     answer
 }
 
 /// Finds with ordinary reads what they can tell: the owners, but not their connections.
-fn from_tree(context: &Context<'_>, path: &str) -> Result<Value, Failure> {
+fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     let session = context.session;
     let (names, stat) = session.call(path, |zk| zk.children(path, false))?;
     let ticket = |name: &str| Ticket::of(name, &stat);
@@ -87,47 +84,46 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Value, Failure> {
     let now_ms =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let mut roles = Roles::default();
-    let row = |(name, stat): &(&str, Option<Stat>)| {
-        json!({
-            "role": if name.is_empty() { "holder" } else { roles.next(ticket(name)) },
-            "path": if name.is_empty() { path.to_owned() } else { path::child(path, name) },
-            "sequence": ticket(name).sequence,
-            "session": stat.as_ref().map(|stat| stat.ephemeral_owner).filter(|id| *id != 0).map(|id| SessionId(id).to_string()),
-            "age_ms": stat.as_ref().map(|stat| (now_ms - stat.ctime).max(0)),
-            "is_connected": null, "member": null, "address": null, "identities": null,
-            "connected_ms": null,
-        })
+    let row = |(name, stat): &(&str, Option<Stat>)| Owner {
+        role: if name.is_empty() { "holder" } else { roles.next(ticket(name)) }.to_owned(),
+        path: if name.is_empty() { path.to_owned() } else { path::child(path, name) },
+        sequence: ticket(name).sequence,
+        session: stat
+            .map(|stat| SessionId(stat.ephemeral_owner))
+            .filter(|id| *id != SessionId::NONE)
+            .map(Session),
+        age_ms: stat.map(|stat| (now_ms - stat.ctime).max(0)),
+        ..Owner::default()
     };
-    Ok(json!({
-        "path": path,
-        "ephemerals": owned.iter().map(row).collect::<Vec<_>>(),
-        "ephemeral_count": owned.len(),
-        "watchers": [], "watch_count": null, "may_see_all": null, "missing": [],
-    }))
+    Ok(Who {
+        path: path.to_owned(),
+        ephemerals: owned.iter().map(row).collect(),
+        ephemeral_count: owned.len(),
+        ..Who::default()
+    })
 }
 
-fn lines(answer: &Value) -> Vec<String> {
-    let path = cell(&answer["path"]);
-    let (ephemerals, watchers) = (elements(&answer["ephemerals"]), elements(&answer["watchers"]));
-    let parent = format!("{}/", path.trim_end_matches('/'));
-    let name = |row: &Value| {
-        let whole = cell(&row["path"]);
-        whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(&whole).to_owned()
+fn lines(answer: &Who) -> Vec<String> {
+    let path = cell(&answer.path);
+    let (ephemerals, watchers) = (&answer.ephemerals[..], &answer.watchers);
+    let parent = format!("{}/", answer.path.trim_end_matches('/'));
+    let name = |whole: &str| {
+        cell(whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(whole))
     };
-    let owner = |row: &Value| {
-        let (member, address) = match (row["is_connected"].as_bool(), row["opened_on"].as_u64()) {
+    let owner = |row: &Owner| {
+        let (member, address) = match (row.is_connected, row.opened_on) {
             (Some(false), _) => ("-".to_owned(), "disconnected".to_owned()),
             (None, Some(first)) => (format!("{first}?"), "-".to_owned()),
-            _ => (cell(&row["member"]), cell(&row["address"])),
+            _ => (optional(row.member), optional(row.address.as_ref())),
         };
-        let [role, session, identity] =
-            ["role", "session", "identities"].map(|key| cell(&row[key]));
-        [role, session, address, identity, member, span(&row["age_ms"]), name(row)]
+        let session = optional(row.session.map(|session| session.0));
+        let identity = list(row.identities.as_deref().unwrap_or_default());
+        let age = span(row.age_ms.and_then(|ms| ms.try_into().ok()));
+        [cell(&row.role), session, address, identity, member, age, name(&row.path)]
     };
-    let watcher = |row: &Value| {
-        let [kind, session, address, identity, member] =
-            ["kind", "session", "address", "identities", "member"].map(|key| cell(&row[key]));
-        [kind, session, address, identity, member, span(&row["connected_ms"]), name(row)]
+    let watcher = |row: &Watcher| {
+        let [session, address, identity, member, connected] = client_cells(&row.client);
+        [cell(&row.kind), session, address, identity, member, connected, name(&row.path)]
     };
     let mut lines = match ephemerals {
         [] => vec![format!("Nobody holds {path}: neither it nor a child of it is ephemeral.")],
@@ -136,10 +132,7 @@ fn lines(answer: &Value) -> Vec<String> {
             ephemerals.iter().map(owner),
         ),
     };
-    let unlisted = |key: &str, listed: &[Value]| {
-        answer[key].as_u64().map(|count| count.saturating_sub(listed.len() as u64))
-    };
-    if let Some(more @ 1..) = unlisted("ephemeral_count", ephemerals) {
+    if let more @ 1.. = answer.ephemeral_count.saturating_sub(ephemerals.len()) {
         lines.push(format!("Ephemerals behind these: {more}."));
     }
     if !watchers.is_empty() {
@@ -147,7 +140,7 @@ fn lines(answer: &Value) -> Vec<String> {
         let titles = ["WATCH", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED", "ZNODE"];
         lines.extend(table(titles, watchers.iter().map(watcher)));
     }
-    match unlisted("watch_count", watchers) {
+    match answer.watch_count.map(|count| count.saturating_sub(watchers.len())) {
         None => lines.push(
             "This server runs ZooKeeper or Oxkeeper 0.1.0, which tells neither addresses nor \
              watchers. Ask a member that runs 0.2.0 or later, or look for the session in `cons`."
@@ -157,15 +150,15 @@ fn lines(answer: &Value) -> Vec<String> {
         Some(0) => {}
         Some(more) => lines.push(format!("Watches that are not listed: {more}.")),
     }
-    if answer["may_see_all"] == false {
+    if answer.may_see_all == Some(false) {
         lines.push(
             "Addresses, identities and watchers are shown only with the permission ADMIN on these \
              znodes: log in."
                 .to_owned(),
         );
     }
-    lines.extend(inquiry::missing_members(answer));
-    if ephemerals.iter().any(|row| row["is_connected"].is_null() && row["opened_on"].is_u64()) {
+    lines.extend(inquiry::missing_members(&answer.missing));
+    if ephemerals.iter().any(|row| row.is_connected.is_none() && row.opened_on.is_some()) {
         lines.push(
             "A member with ? has opened the session. The client may have moved since.".into(),
         );
@@ -179,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_partial_answer_says_what_it_lacks_and_text_stays_text() {
-        let answer = json!({
+        let answer = serde_json::json!({
             "path": "/app/l",
             "ephemerals": [
                 {"role": "holder", "path": "/app/l/目-1", "session": "0x1", "age_ms": 61_000,
@@ -204,8 +197,8 @@ recursive  0x4      [::1]:6  -         2       0s         /
 Watches that are not listed: 1.
 Member 3 does not answer, so its clients are unknown: it is down.
 A member with ? has opened the session. The client may have moved since.";
-        let answer = without_chroot(answer, "/app");
-        assert_eq!(answer["ephemerals"][1]["path"], "/l/b-2");
+        let answer = without_chroot(serde_json::from_value(answer).expect("an answer"), "/app");
+        assert_eq!(answer.ephemerals[1].path, "/l/b-2");
         assert_eq!(lines(&answer).join("\n"), expected);
     }
 }

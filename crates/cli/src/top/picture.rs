@@ -4,6 +4,7 @@ use super::clients::{Clients, Sort};
 use super::question::{Answer, Busy, Server};
 use super::table::{Column, Table, cut, wrapped};
 use crate::health;
+use oxkeeper_base::escape::{Escaped, Notation};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -233,7 +234,7 @@ impl Picture<'_> {
     /// Formats a line in a style, and cuts it to the width. Control characters are replaced, since
     /// servers send the text.
     fn styled(&self, style: &str, text: &str) -> String {
-        let text: String = text.chars().map(|c| if c.is_control() { '.' } else { c }).collect();
+        let text = Escaped::new(text, Notation::Placeholder('.')).to_string();
         let text = cut(&text, self.width).trim_end();
         if self.has_colours && !style.is_empty() {
             format!("{style}{text}{PLAIN}")

@@ -4,10 +4,14 @@
 use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::{Finding, Health};
 use crate::srvr::Srvr;
+use oxkeeper_admin_api::clients::{self, Clients};
+use oxkeeper_admin_api::commands::{Connection, Connections, WatchSummary};
+use oxkeeper_admin_api::console::Overview;
+use oxkeeper_admin_api::routes::Route;
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
 use std::cell::OnceCell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -279,42 +283,34 @@ impl Answer {
     fn read_admin(&mut self, admin: &AdminServer, four: &str) -> io::Result<()> {
         match four {
             "mntr" => {
-                let figures = admin.command("monitor")?;
-                let lines = figures
-                    .as_object()
-                    .into_iter()
-                    .flatten()
-                    .map(|(key, value)| format!("zk_{key}\t{value}\n"));
+                let figures: BTreeMap<String, Value> = admin.command("monitor")?;
+                let lines = figures.iter().map(|(key, value)| format!("zk_{key}\t{value}\n"));
                 self.read_mntr(&lines.collect::<String>());
             }
             "clts" => {
-                if !self.read_usage(&admin.json("/api/clients")?) {
+                if !self.read_usage(&admin.json(Route::Clients.path())?) {
                     return Err(io::Error::other("the console is off, or needs a login"));
                 }
             }
             "cons" => {
-                let told = admin.command("connections")?;
-                let lists = ["connections", "secure_connections"]
-                    .into_iter()
-                    .filter_map(|key| told[key].as_array());
-                self.clients.extend(lists.flatten().map(client_of_json));
+                let told: Connections = admin.command("connections")?;
+                let all = told.connections.into_iter().chain(told.secure_connections);
+                self.clients.extend(all.map(client_of_json));
             }
             "wchs" => {
-                let told = admin.command("watch_summary")?;
-                self.watches = told["num_total_watches"].as_u64();
+                let told: WatchSummary = admin.command("watch_summary")?;
+                self.watches = Some(told.num_total_watches);
             }
             _ => {
-                let told = admin.json("/api/overview")?;
-                let paths = told["busy_paths"]
-                    .as_array()
-                    .ok_or_else(|| io::Error::other("the console is off"))?;
-                let rate = |path: &Value, key: &str| path[key].as_f64().unwrap_or(0.0);
-                self.paths.extend(paths.iter().filter_map(|path| {
-                    Some(Busy {
-                        path: path["path"].as_str()?.to_owned(),
-                        reads: rate(path, "reads"),
-                        writes: rate(path, "writes"),
-                    })
+                let told: Overview = admin.json(Route::Overview.path())?;
+                if told.version.is_empty() {
+                    return Err(io::Error::other("the console is off"));
+                }
+                let paths = told.busy_paths.into_iter();
+                self.paths.extend(paths.map(|it| Busy {
+                    path: it.path,
+                    reads: it.reads,
+                    writes: it.writes,
                 }));
             }
         }
@@ -349,10 +345,10 @@ impl Answer {
     }
 
     /// Reads the answer to `clts` or `/api/clients`. Returns false if it is a refusal.
-    fn read_usage(&mut self, told: &Value) -> bool {
-        if let Some(clients) = told["clients"].as_array() {
+    fn read_usage(&mut self, told: &Clients) -> bool {
+        if !told.sort.is_empty() {
             (self.clients, self.has_usage) =
-                (clients.iter().map(client_with_usage).collect(), true);
+                (told.clients.iter().map(client_with_usage).collect(), true);
         }
         self.has_usage
     }
@@ -406,43 +402,41 @@ fn client(line: &str) -> Option<Client> {
 }
 
 /// Reads a client in the AdminServer's answer to `connections`.
-fn client_of_json(connection: &Value) -> Client {
-    let number = |key: &str| connection[key].as_i64().unwrap_or(0);
-    let session = number("session_id");
+fn client_of_json(connection: Connection) -> Client {
+    let session = connection.session.unwrap_or_default();
     Client {
-        address: connection["remote_socket_address"].as_str().unwrap_or_default().to_owned(),
-        session: if session == 0 { String::new() } else { format!("{session:#x}") },
-        queued: number("outstanding_requests").unsigned_abs(),
-        received: number("packets_received").unsigned_abs(),
-        last_operation: connection["last_operation"].as_str().unwrap_or_default().to_owned(),
-        average_latency: number("avg_latency").to_string(),
-        maximum_latency: number("max_latency").to_string(),
+        address: connection.remote_socket_address,
+        session: match session.session_id {
+            0 => String::new(),
+            id => format!("{id:#x}"),
+        },
+        queued: connection.outstanding_requests.unsigned_abs(),
+        received: connection.packets_received.unsigned_abs(),
+        last_operation: session.last_operation,
+        average_latency: session.avg_latency.to_string(),
+        maximum_latency: session.max_latency.to_string(),
         usage: None,
     }
 }
 
-fn client_with_usage(client: &Value) -> Client {
-    let text = |key: &str| client[key].as_str().unwrap_or_default().to_owned();
-    let count = |key: &str| client[key].as_u64().unwrap_or(0);
-    let figure = |key: &str| client[key].as_f64().unwrap_or(0.0);
-    let identities = client["identities"].as_array().into_iter().flatten();
+fn client_with_usage(client: &clients::Usage) -> Client {
     Client {
-        address: text("address"),
-        session: text("session"),
-        queued: count("queued"),
-        received: count("requests"),
-        last_operation: text("last_operation"),
-        average_latency: count("average_ms").to_string(),
-        maximum_latency: count("max_ms").to_string(),
+        address: client.address.clone(),
+        session: client.session.0.to_string(),
+        queued: client.queued,
+        received: client.requests,
+        last_operation: client.last_operation.clone(),
+        average_latency: client.average_ms.to_string(),
+        maximum_latency: client.max_ms.to_string(),
         usage: Some(Usage {
-            cpu_percent: figure("cpu_percent"),
-            requests_per_s: figure("requests_per_s"),
-            bytes_in_per_s: figure("bytes_in_per_s"),
-            bytes_out_per_s: figure("bytes_out_per_s"),
-            unsent_bytes: figure("unsent_bytes"),
-            watches: figure("watches"),
-            ephemerals: figure("ephemerals"),
-            identities: identities.filter_map(Value::as_str).collect::<Vec<_>>().join(","),
+            cpu_percent: client.cpu_percent,
+            requests_per_s: client.requests_per_s,
+            bytes_in_per_s: client.bytes_in_per_s,
+            bytes_out_per_s: client.bytes_out_per_s,
+            unsent_bytes: client.unsent_bytes as f64,
+            watches: client.watches as f64,
+            ephemerals: client.ephemerals as f64,
+            identities: client.identities.join(","),
         }),
     }
 }
@@ -513,8 +507,10 @@ pub(super) mod tests {
             })
         });
         let mut answer = answer();
-        answer
-            .read_clts(&serde_json::json!({ "clients": clients.collect::<Vec<_>>() }).to_string());
+        answer.read_clts(
+            &serde_json::json!({ "sort": "cpu", "clients": clients.collect::<Vec<_>>() })
+                .to_string(),
+        );
         answer
     }
 

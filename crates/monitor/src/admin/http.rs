@@ -13,6 +13,7 @@ mod wire;
 pub use wire::Body;
 
 use crate::seldom::Seldom;
+use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorSupply;
 use pause::Busy;
 use places::{Place, Places, Urgency};
@@ -71,6 +72,12 @@ impl Request {
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the parameters of the query.
+    #[must_use]
+    pub fn parameters<Q: Query>(&self) -> Q {
+        Q::from_pairs(&self.query)
     }
 
     /// Returns the first value of this key in the query.

@@ -1,6 +1,6 @@
 //! How the ports of a server are protected, for `status` and the console.
 
-use crate::json::Json;
+use oxkeeper_admin_api::health as api;
 
 /// Whether a port takes TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,20 +40,19 @@ impl Port {
         format!("{tls}{}", if self.needs_login { ", login required" } else { "" })
     }
 
-    pub(super) fn write(&self, json: &mut Json) {
-        json.key("purpose").text(self.purpose);
-        match self.number {
-            Some(number) => json.key("port").integer(number),
-            None => json.key("port").null(),
-        }
-        json.key("tls").text(match self.tls {
+    pub(super) fn describe(&self) -> api::Port {
+        let tls = match self.tls {
             PortTls::Off => "off",
             PortTls::Optional => "optional",
             PortTls::Required => "required",
-        });
-        let needs_certificate = self.needs_certificate && self.tls == PortTls::Required;
-        json.key("needs_certificate").boolean(needs_certificate);
-        json.key("needs_login").boolean(self.needs_login);
-        json.key("protection").text(&self.protection());
+        };
+        api::Port {
+            purpose: self.purpose.to_owned(),
+            port: self.number,
+            tls: tls.to_owned(),
+            needs_certificate: self.needs_certificate && self.tls == PortTls::Required,
+            needs_login: self.needs_login,
+            protection: self.protection(),
+        }
     }
 }

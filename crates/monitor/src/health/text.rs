@@ -1,8 +1,9 @@
 //! The value as text for people, and as JSON for programs.
 
 use super::{Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
-use crate::json::Json;
+use crate::json::pretty;
 use crate::logging::Timestamp;
+use oxkeeper_admin_api::health as api;
 use oxkeeper_java_text::Zone;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -133,66 +134,47 @@ impl Health {
     /// Returns everything as a JSON object.
     #[must_use]
     pub fn json(&self) -> String {
-        let mut json = Json::default();
-        json.object(|json| self.write(json));
-        json.into_text()
-    }
-
-    /// Writes all keys into an open object.
-    pub fn write(&self, json: &mut Json) {
         let verdict = match self.worst() {
             Severity::Note => "well",
             worse => worse.word(),
         };
-        json.key("verdict").text(verdict);
-        json.key("summary").text(&self.summary());
-        json.key("serving").text(self.serving.word());
-        json.key("role").text(self.role.word());
-        match self.leader {
-            Some(leader) => json.key("leader").integer(leader.0),
-            None => json.key("leader").null(),
-        }
-        json.key("since_ms").integer(self.since_ms);
-        json.key("now_ms").integer(self.now_ms);
-        json.key("findings").array(|json| {
-            for finding in &self.findings {
-                json.object(|json| {
-                    json.key("kind").text(finding.kind.name());
-                    json.key("severity").text(finding.severity.word());
-                    number(json, "member", finding.member.map(|sid| sid.0));
-                    json.key("since_ms").integer(finding.since_ms);
-                    json.key("what").text(&finding.what);
-                    json.key("remedy").text(&finding.remedy);
-                });
-            }
-        });
-        json.key("members").array(|json| {
-            self.members.iter().for_each(|one| json.object(|json| member(json, one)))
-        });
-        json.key("ports")
-            .array(|json| self.ports.iter().for_each(|port| json.object(|json| port.write(json))));
+        pretty(&api::Health {
+            verdict: verdict.to_owned(),
+            summary: self.summary(),
+            serving: self.serving.word().to_owned(),
+            role: self.role.word().to_owned(),
+            leader: self.leader.map(|leader| leader.0),
+            since_ms: self.since_ms,
+            now_ms: self.now_ms,
+            findings: self.findings.iter().map(finding).collect(),
+            members: self.members.iter().map(member).collect(),
+            ports: self.ports.iter().map(super::Port::describe).collect(),
+        })
     }
 }
 
-fn member(json: &mut Json, member: &MemberHealth) {
-    json.key("sid").integer(member.sid.0);
-    json.key("is_self").boolean(member.is_self);
-    json.key("state").text(member.presence.word());
-    json.key("role").text(member.role.word());
-    json.key("since_ms").integer(member.since_ms);
-    number(json, "heard_ms", member.heard_ms);
-    number(json, "behind", member.behind);
-    match member.agrees {
-        Some(agrees) => json.key("agrees").boolean(agrees),
-        None => json.key("agrees").null(),
+fn finding(finding: &super::Finding) -> api::Finding {
+    api::Finding {
+        kind: finding.kind.name().to_owned(),
+        severity: finding.severity.word().to_owned(),
+        member: finding.member.map(|sid| sid.0),
+        since_ms: finding.since_ms,
+        what: finding.what.clone(),
+        remedy: finding.remedy.clone(),
     }
-    json.key("address").text(&member.address);
-    json.key("client").text(&member.client);
 }
 
-fn number(json: &mut Json, key: &str, number: Option<impl Into<i128>>) {
-    match number {
-        Some(number) => json.key(key).integer(number),
-        None => json.key(key).null(),
+fn member(member: &MemberHealth) -> api::Member {
+    api::Member {
+        sid: member.sid.0,
+        is_self: member.is_self,
+        state: member.presence.word().to_owned(),
+        role: member.role.word().to_owned(),
+        since_ms: member.since_ms,
+        heard_ms: member.heard_ms,
+        behind: member.behind,
+        agrees: member.agrees,
+        address: member.address.clone(),
+        client: member.client.clone(),
     }
 }

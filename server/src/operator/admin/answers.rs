@@ -18,7 +18,7 @@ impl Attached {
         let now = services.now();
         self.views.gather(command.needs(), |server| {
             if command.needs_service() && !server.serving {
-                return commands::answer(command.name(), None, Some(NOT_SERVING), |_| {});
+                return responses::failure(command.name(), NOT_SERVING);
             }
             let view = AdminView {
                 server,
@@ -34,9 +34,7 @@ impl Attached {
                 uptime_ms: services.uptime_ms(),
                 monotonic_less_wall_ms: now.mono_ms as i64 - now.wall_ms,
             };
-            commands::answer(command.name(), commands::own_error(command, &view), None, |json| {
-                commands::data(command, &view, json)
-            })
+            responses::of_view(command, &view)
         })
     }
 

@@ -7,9 +7,11 @@ use crate::operator::slices::{self, SLICE};
 use crate::operator::views::connections_of;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
+use oxkeeper_admin_api::commands::{Shed, ShedRequest};
 use oxkeeper_config::AdminConfig;
-use oxkeeper_monitor::admin::commands::{self, AdminCommand};
+use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
+use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::seldom::Seldom;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::inbox::Item;
@@ -38,26 +40,22 @@ pub fn answer(
         let percentage = percentage(&body.read_all(LONGEST_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
         info!("Shed {count} connections ({percentage}%), as {} asked", request.peer);
-        Ok((count, percentage))
+        Ok(Shed { connections_shed: count, percentage_requested: percentage })
     };
     let name = AdminCommand::ShedConnections.name();
     match operate(Some(attached), request, "shedConnections", change) {
-        Ok((count, percentage)) => {
-            let text = commands::answer(name, None, None, |json| {
-                json.key("connections_shed").integer(count as i64);
-                json.key("percentage_requested").integer(percentage);
-            });
-            json(200, text)
-        }
-        Err((status, error)) => json(status, commands::answer(name, None, Some(error), |_| {})),
+        Ok(shed) => json(200, responses::success(name, shed)),
+        Err((status, error)) => json(status, responses::failure(name, error)),
     }
 }
 
 fn percentage(body: &[u8]) -> Result<u8, Refusal> {
     let fields: serde_json::Value = serde_json::from_slice(body)
         .map_err(|_| (400, "The body must be JSON, such as {\"percentage\": 25}"))?;
-    let number = fields.get("percentage").ok_or((400, "Missing required field: percentage"))?;
-    let number = number.as_u64().filter(|number| *number <= 100);
+    let request =
+        serde_json::from_value::<ShedRequest>(fields.clone()).ok().filter(|_| fields.is_object());
+    let request = request.ok_or((400, "Missing required field: percentage"))?;
+    let number = request.percentage.as_u64().filter(|number| *number <= 100);
     Ok(number.ok_or((400, "Percentage must be between 0 and 100"))? as u8)
 }
 

@@ -3,12 +3,14 @@
 
 use super::own::some_paths;
 use super::survey::Survey;
-use super::{OnCall, Refusal, elements, parse_session};
+use super::{OnCall, Refusal, parse_session};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::limits::may_find;
+use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::clients::{EnsembleClients, Hosts, SessionDetails};
+use oxkeeper_admin_api::members::{Client, Heaviest};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
-use serde_json::{Value, json};
 
 /// Returns whether the caller may see the address and the identities of any client.
 pub fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
@@ -30,19 +32,18 @@ impl OnCall {
     ///
     /// # Errors
     /// The caller may not see them, or too many others ask.
-    pub fn heaviest(&self, ids: &[Identity]) -> Result<Value, Refusal> {
+    pub fn heaviest(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
         self.admit(ids)?;
         let work = || {
             let mut survey = Survey::new(self);
             let (mut clients, mut members) = (Vec::new(), Vec::new());
-            for answer in survey.ask(&json!({"ask": "heaviest"})) {
-                clients.extend(elements(&answer.told["clients"]).iter().map(|c| answer.marked(c)));
-                members.push(answer.marked(&json!({
-                    "connection_count": answer.told["connection_count"],
-                    "addresses": answer.told["addresses"],
-                })));
+            for answer in survey.ask(&Heaviest {}) {
+                let told = &answer.told;
+                clients.extend(told.clients.iter().map(|client| answer.marked(client.clone())));
+                let (connection_count, addresses) = (told.connection_count, told.addresses.clone());
+                members.push(answer.marked(Hosts { connection_count, addresses }));
             }
-            Ok(json!({"clients": clients, "members": members, "missing": survey.missing()}))
+            Ok(EnsembleClients { clients, members, missing: survey.missing() })
         };
         self.gate.pass(|| self.is_stopping(), work)
     }
@@ -52,14 +53,14 @@ impl OnCall {
     ///
     /// # Errors
     /// The caller may not see it, too many others ask, or there is no such session.
-    pub fn client(&self, ids: &[Identity], session: &str) -> Result<Value, Refusal> {
+    pub fn client(&self, ids: &[Identity], session: &str) -> Result<SessionDetails, Refusal> {
         self.admit(ids)?;
         let (session, dispatcher) = (parse_session(session)?, &self.dispatcher);
         let may_see = |path: &str| may_find(&dispatcher.services, &dispatcher.tree(), ids, path);
         let work = || {
             let mut survey = Survey::new(self);
-            let answers = survey.ask(&json!({"ask": "client", "session": session.to_string()}));
-            let home = answers.iter().find(|answer| answer.told["client"].is_object());
+            let answers = survey.ask(&Client { session: Session(session) });
+            let home = answers.iter().find(|answer| answer.told.client.is_some());
             let tree = dispatcher.tree();
             let timeout_ms = tree.session_timeout_ms(session);
             let (ephemeral_count, _) = tree.ephemerals_of(session);
@@ -70,20 +71,20 @@ impl OnCall {
             }
             ephemerals.retain(|path| may_see(path));
             ephemerals.sort_unstable();
-            let mut watches = home.map_or(&[][..], |home| elements(&home.told["watches"])).to_vec();
-            watches.retain(|watch| watch["path"].as_str().is_some_and(may_see));
-            watches.sort_by(|one, other| one["path"].as_str().cmp(&other["path"].as_str()));
-            Ok(json!({
-                "session": session.to_string(),
-                "is_local": timeout_ms.is_none(),
-                "timeout_ms": timeout_ms,
-                "client": home.map(|home| home.marked(&home.told["client"])),
-                "ephemeral_count": ephemeral_count,
-                "ephemerals": ephemerals,
-                "watches": watches,
-                "is_ending": self.endings.contains(session),
-                "missing": survey.missing(),
-            }))
+            let mut watches = home.and_then(|home| home.told.watches.clone()).unwrap_or_default();
+            watches.retain(|watch| may_see(&watch.path));
+            watches.sort_by(|one, other| one.path.cmp(&other.path));
+            Ok(SessionDetails {
+                session: Session(session),
+                is_local: timeout_ms.is_none(),
+                timeout_ms,
+                client: home.and_then(|home| Some(home.marked(home.told.client.clone()?))),
+                ephemeral_count,
+                ephemerals,
+                watches,
+                is_ending: self.endings.contains(session),
+                missing: survey.missing(),
+            })
         };
         self.gate.pass(|| self.is_stopping(), work)
     }

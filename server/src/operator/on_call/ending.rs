@@ -10,12 +10,15 @@
 //! session goes on. Only a reload carries bars and endings over.
 
 use super::own::identity_texts;
-use super::survey::{Answer, Survey};
-use super::{OnCall, Refusal, elements, parse_session, session_of};
+use super::survey::{self, Survey};
+use super::{OnCall, Refusal, parse_session, session_of};
 use crate::operator::loopback::{self, ChangeError};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
+use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::members::{Close, Disconnect, DisconnectResponse};
+use oxkeeper_admin_api::on_call::{self as api, Stopped};
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::closer;
@@ -35,6 +38,8 @@ const ROUND: Duration = Duration::from_millis(250);
 const BAR_MS: u64 = 20_000;
 /// An ending is given up when it has taken so much longer than two session timeouts.
 const PATIENCE_MS: u64 = 30_000;
+
+type Answer = survey::Answer<DisconnectResponse>;
 
 /// What an operator wants.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,13 +87,13 @@ impl Notice {
 
     /// Takes in the answers of a round, which ended at `now_ms`.
     fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
-        let any = |test: fn(&Value) -> bool| answers.iter().any(|answer| test(&answer.told));
-        if any(|told| told["count"] != 0) {
+        let told = || answers.iter().map(|answer| &answer.told);
+        if told().any(|told| told.count != 0) {
             // An attempt in the same round may have come before this connection was made.
-            let timeouts = answers.iter().filter_map(|answer| answer.told["timeout_ms"].as_u64());
+            let timeouts = told().filter_map(|told| u64::try_from(told.timeout_ms).ok());
             *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
         } else {
-            self.has_returned |= any(|told| told["has_returned"] == true);
+            self.has_returned |= told().any(|told| told.has_returned);
         }
         self.is_whole &= is_whole;
     }
@@ -139,19 +144,20 @@ pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
 }
 
 /// Returns the answer to an order: the connections that it has closed.
-fn report(answers: &[Answer], survey: &Survey<'_>) -> Value {
-    let closed = answers.iter().flat_map(|answer| {
-        elements(&answer.told["closed"]).iter().map(|client| answer.marked(client))
-    });
-    json!({
-        "closed": closed.collect::<Vec<_>>(),
-        "closed_count": answers.iter().filter_map(|one| one.told["count"].as_u64()).sum::<u64>(),
-        "missing": survey.missing(),
-    })
+fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
+    let closed = answers
+        .iter()
+        .flat_map(|answer| answer.told.closed.iter().map(|client| answer.marked(client.clone())));
+    Stopped {
+        closed: closed.collect(),
+        closed_count: answers.iter().map(|answer| answer.told.count).sum(),
+        missing: survey.missing(),
+        ending: None,
+    }
 }
 
-fn bar_question(session: SessionId) -> Value {
-    json!({"ask": "disconnect", "session": session.to_string(), "bar_ms": BAR_MS})
+fn bar_question(session: SessionId) -> Disconnect {
+    Disconnect { session: Some(Session(session)), bar_ms: Some(BAR_MS), ..Disconnect::default() }
 }
 
 impl OnCall {
@@ -166,7 +172,7 @@ impl OnCall {
         admission: Result<(), Refusal>,
         order: Order,
         target: &str,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Stopped, Refusal> {
         let services = &self.dispatcher.services;
         let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
             if !services.config.operator.ends_sessions {
@@ -195,7 +201,7 @@ impl OnCall {
         outcome
     }
 
-    fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Value, Refusal> {
+    fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Stopped, Refusal> {
         let (address, session) = (address_of(target), session_of(target));
         if address.is_none() && session.is_none() {
             let text = "Name a session (0x100000a2b3c0001), a connection (10.0.0.7:53306), or the \
@@ -203,21 +209,21 @@ impl OnCall {
             return Err(Refusal::new(400, text));
         }
         let mut survey = Survey::new(self);
-        let answers = survey.ask(&json!({
-            "ask": "disconnect",
-            "session": session.map(|session| session.to_string()),
-            "host": address.map(|(host, _)| host.to_string()),
-            "port": address.and_then(|(_, port)| port),
-            "except": (operator.session != SessionId::NONE).then_some(operator.session.0),
-        }));
+        let answers = survey.ask(&Disconnect {
+            bar_ms: None,
+            session: session.map(Session),
+            host: address.map(|(host, _)| host),
+            port: address.and_then(|(_, port)| port),
+            except: (operator.session != SessionId::NONE).then_some(operator.session.0),
+        });
         let (report, target) = (report(&answers, &survey), target.trim());
-        if report["closed_count"] == 0 {
+        if report.closed_count == 0 {
             let which = if survey.is_whole() { "No member" } else { "No member that answers" };
             return Err(Refusal(404, format!("{which} has a connection of {target}.")));
         }
         info!(
             "Closed {} connections of {target}, as {} asked",
-            report["closed_count"],
+            report.closed_count,
             operator.name()
         );
         Ok(report)
@@ -228,7 +234,7 @@ impl OnCall {
         operator: &Operator<'_>,
         session: SessionId,
         order: Order,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Stopped, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
             return Err(Refusal::new(503, "This member has no leader: ask another one."));
         }
@@ -239,10 +245,10 @@ impl OnCall {
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
         let answers = survey.ask(&match timeout_ms {
             Some(_) => bar_question(session),
-            None => json!({"ask": "disconnect", "session": session.to_string()}),
+            None => Disconnect { bar_ms: None, ..bar_question(session) },
         });
         let mut report = report(&answers, &survey);
-        let is_home = |answer: &&Answer| answer.told["is_local"] == true;
+        let is_home = |answer: &&Answer| answer.told.is_local;
         let within_ms = match (timeout_ms, answers.iter().find(is_home)) {
             (None, None) => return Err(unknown(session, &survey)),
             // A local session has no ephemerals, and so no lock.
@@ -265,10 +271,12 @@ impl OnCall {
         let within_ms = within_ms.map_err(|cause| {
             Refusal(503, format!("Session {session} could not be ended: {cause}."))
         })?;
-        report["session"] = session.to_string().into();
-        report["has_ended"] = (within_ms == 0).into();
-        report["within_ms"] = within_ms.into();
-        report["is_told_first"] = (within_ms > 0 && !survey.has_silent_member()).into();
+        report.ending = Some(api::Ending {
+            session: Session(session),
+            has_ended: within_ms == 0,
+            within_ms,
+            is_told_first: within_ms > 0 && !survey.has_silent_member(),
+        });
         Ok(report)
     }
 
@@ -281,9 +289,9 @@ impl OnCall {
         by: &str,
     ) -> Result<(), String> {
         let member = member.ok_or("no member that answers serves clients")?.member;
-        let question = json!({"ask": "close", "session": session.to_string()});
+        let question = Close { session: Session(session) };
         let answer = survey.ask_one(member, &question).ok_or("its member does not answer")?;
-        answer.told["error"].as_str().map_or(Ok(()), |error| Err(error.to_owned()))?;
+        answer.told.error.map_or(Ok(()), Err)?;
         self.note_end(session, by);
         Ok(())
     }
@@ -344,7 +352,7 @@ impl OnCall {
 
 /// Chooses the member that closes a global session: this one, unless it leaves clients to others.
 fn closing_member(answers: &[Answer]) -> Option<&Answer> {
-    answers.iter().find(|answer| answer.told["takes_clients"] == true)
+    answers.iter().find(|answer| answer.told.takes_clients)
 }
 
 /// Reads `HOST:PORT` or `HOST`, also with the slash that ZooKeeper prints before an address.
@@ -399,9 +407,14 @@ mod tests {
 
     #[test]
     fn a_session_ends_only_when_its_client_must_have_noticed() {
-        let closed = |timeout_ms| json!({"count": 1, "timeout_ms": timeout_ms});
-        let (quiet, returned) = (json!({"count": 0}), json!({"count": 0, "has_returned": true}));
-        let both = json!({"count": 1, "has_returned": true});
+        let told = |count, timeout_ms, has_returned| DisconnectResponse {
+            count,
+            timeout_ms,
+            has_returned,
+            ..Default::default()
+        };
+        let closed = |timeout_ms| told(1, timeout_ms, false);
+        let (quiet, returned, both) = (told(0, 0, false), told(0, 0, true), told(1, 0, true));
         // A round each second: the answer of one member, and whether all have answered.
         for (rounds, end_ms) in [
             (vec![(closed(12_000), true), (returned.clone(), true)], 3000),

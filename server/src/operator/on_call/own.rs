@@ -1,20 +1,29 @@
 //! What a member says about its own connections, and does to them, when a member asks. The asking
 //! member has checked the caller's permissions.
 //!
-//! Questions and answers are JSON objects, so that later releases can add fields. Each lock is held
-//! for a slice of the connections, or for a bounded number of watches.
+//! The messages are those of [`oxkeeper_admin_api::members`]. Each lock is held for a slice of the
+//! connections, or for a bounded number of watches.
 
-use super::{OnCall, elements, ending, session_of, shortened};
+use super::{OnCall, ending, shortened};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::peers::questions::Asked;
 use crate::system::locks::unpoisoned;
+use oxkeeper_admin_api::clients::{Clients, Watch};
+use oxkeeper_admin_api::members::{
+    Client, ClientResponse, Close, CloseResponse, Disconnect, DisconnectResponse, Heaviest, Lock,
+    LockResponse, LockWatcher, Request,
+};
+use oxkeeper_admin_api::on_call::Connection;
+use oxkeeper_admin_api::{Session, to_line};
 use oxkeeper_auth::{Identity, user_name};
+use oxkeeper_monitor::clients::Selection;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{ConnectionInfo, Front};
 use oxkeeper_tree::watches::{Mode, Table, WatcherType};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 /// Connections that are looked at under one lock of a front.
 const SLOTS_AT_ONCE: u32 = 1024;
@@ -31,28 +40,63 @@ const HEAVIEST: usize = 50;
 const MOST_IDENTITIES: usize = 4;
 const LONGEST_IDENTITY: usize = 128;
 
-/// Answers the question of another member.
+/// A request, with the type of its response.
+pub trait Question: Clone {
+    type Response: Serialize + DeserializeOwned;
+
+    fn into_request(self) -> Request;
+
+    /// Returns the response of this member.
+    fn answer(&self, on_call: &OnCall) -> Self::Response;
+}
+
+macro_rules! questions {
+    ($($request:ident => $response:ty, $answer:ident;)*) => {
+        $(impl Question for $request {
+            type Response = $response;
+
+            fn into_request(self) -> Request {
+                Request::$request(self)
+            }
+
+            fn answer(&self, on_call: &OnCall) -> $response {
+                $answer(on_call, self)
+            }
+        })*
+
+        fn respond(on_call: &OnCall, request: &Request) -> String {
+            match request {
+                Request::Serving => to_line(&on_call.dispatcher.services.status.get().is_serving()),
+                $(Request::$request(question) => to_line(&question.answer(on_call)),)*
+            }
+        }
+    };
+}
+
+questions! {
+    Heaviest => Clients, heaviest;
+    Client => ClientResponse, client;
+    Lock => LockResponse, lock;
+    Disconnect => DisconnectResponse, disconnect;
+    Close => CloseResponse, close;
+}
+
+/// Answers the question of another member, with `null` if it is unknown.
 pub fn answer_member(on_call: &OnCall, asked: Asked) {
-    let question = serde_json::from_slice(&asked.question).unwrap_or_default();
-    let work = || Ok(answer(on_call, &question).to_string());
+    let request = serde_json::from_slice(&asked.question);
+    let work = || Ok(request.map_or(to_line(&()), |request| respond(on_call, &request)));
     let told = on_call.answers.pass(|| on_call.is_stopping(), work);
     if let (Some(members), Ok(told)) = (&on_call.members, told) {
         members.answer(asked, told.into_bytes());
     }
 }
 
-/// Returns the answer, or `null` if the question is unknown.
-pub fn answer(on_call: &OnCall, question: &Value) -> Value {
-    let session = question["session"].as_str().and_then(session_of);
-    match (question["ask"].as_str().unwrap_or_default(), session) {
-        ("serving", _) => on_call.dispatcher.services.status.get().is_serving().into(),
-        ("heaviest", _) => figures(on_call, HEAVIEST, None),
-        ("client", Some(session)) => client(on_call, session),
-        ("lock", _) => lock(on_call, question),
-        ("disconnect", _) => disconnect(on_call, question, session),
-        ("close", Some(session)) => json!({"error": ending::close(on_call, session).err()}),
-        _ => Value::Null,
-    }
+fn heaviest(on_call: &OnCall, _: &Heaviest) -> Clients {
+    on_call.views.clients(Selection { limit: HEAVIEST, ..Selection::default() })
+}
+
+fn close(on_call: &OnCall, question: &Close) -> CloseResponse {
+    CloseResponse { error: ending::close(on_call, question.session.0).err() }
 }
 
 /// Passes each connection of this member to `visit`, with its reactor and its locked front.
@@ -75,13 +119,13 @@ fn each_connection(
 }
 
 /// Returns who a connection is.
-fn describe(info: &ConnectionInfo, now_ms: i64) -> Value {
-    json!({
-        "session": (info.session != SessionId::NONE).then(|| info.session.to_string()),
-        "address": address_of(info).to_string(),
-        "identities": identity_texts(&info.identities),
-        "connected_ms": (now_ms - info.established_ms).max(0),
-    })
+fn describe(info: &ConnectionInfo, now_ms: i64) -> Connection {
+    Connection {
+        session: (info.session != SessionId::NONE).then_some(Session(info.session)),
+        address: address_of(info).to_string(),
+        identities: identity_texts(&info.identities),
+        connected_ms: (now_ms - info.established_ms).max(0),
+    }
 }
 
 fn address_of(info: &ConnectionInfo) -> SocketAddr {
@@ -98,10 +142,6 @@ pub fn identity_texts(identities: &[Identity]) -> Vec<String> {
     proven.take(MOST_IDENTITIES).map(text).collect()
 }
 
-fn figures(on_call: &OnCall, limit: usize, session: Option<SessionId>) -> Value {
-    serde_json::from_str(&on_call.views.clients_text(limit, session)).unwrap_or_default()
-}
-
 /// Takes paths until a list of them is full.
 pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
     let mut bytes = 0;
@@ -112,7 +152,8 @@ pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterato
 }
 
 /// Returns the figures of a session's connection, and its first watches.
-fn client(on_call: &OnCall, session: SessionId) -> Value {
+fn client(on_call: &OnCall, question: &Client) -> ClientResponse {
+    let session = question.session.0;
     let kinds = [
         (WatcherType::Data, "data"),
         (WatcherType::Children, "children"),
@@ -125,18 +166,18 @@ fn client(on_call: &OnCall, session: SessionId) -> Value {
             let watches = reactor.shared.watches();
             let watch = |path: &str| {
                 let own = kinds.iter().filter(|(kind, _)| watches.contains(path, info.slot, *kind));
-                json!({"path": path, "kinds": own.map(|(_, name)| *name).collect::<Vec<_>>()})
+                Watch {
+                    path: path.to_owned(),
+                    kinds: own.map(|(_, name)| (*name).to_owned()).collect(),
+                }
             };
             let paths = some_paths(watches.some_paths_of(info.slot, MOST_PATHS));
             found = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });
-    match found {
-        Some(watches) => {
-            json!({"client": figures(on_call, 1, Some(session))["clients"][0], "watches": watches})
-        }
-        None => json!({}),
-    }
+    let selection = Selection { limit: 1, session: Some(session), ..Selection::default() };
+    let client = found.as_ref().and_then(|_| on_call.views.clients(selection).clients.pop());
+    ClientResponse { client, watches: found }
 }
 
 /// A path whose watchers are wanted.
@@ -156,10 +197,9 @@ const KINDS: [(Table, Mode, &str); 4] = [
 
 /// Returns the connections of `sessions`, and the watchers of the children in `names`. With
 /// `itself`, those of `path` are included, and recursive watchers above it.
-fn lock(on_call: &OnCall, question: &Value) -> Value {
+fn lock(on_call: &OnCall, question: &Lock) -> LockResponse {
     let now_ms = on_call.dispatcher.services.now().wall_ms;
-    let sessions = elements(&question["sessions"]).iter().filter_map(Value::as_i64);
-    let sessions: BTreeSet<SessionId> = sessions.map(SessionId).collect();
+    let sessions: BTreeSet<SessionId> = question.sessions.iter().copied().map(SessionId).collect();
     let mut owners = Vec::new();
     if !sessions.is_empty() {
         each_connection(on_call, |_, _, info| {
@@ -167,11 +207,10 @@ fn lock(on_call: &OnCall, question: &Value) -> Value {
         });
     }
 
-    let path = question["path"].as_str().unwrap_or("/");
-    let names = elements(&question["names"]).iter().map(|name| name.as_str().unwrap_or_default());
+    let (path, names) = (question.path.as_str(), question.names.iter());
     let children: Vec<String> = names.map(|name| super::who::child_path(path, name)).collect();
     let mut wanted = Vec::new();
-    if question["itself"] == true {
+    if question.itself {
         wanted.push(Watched { path, child: None, kinds: &KINDS });
         let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
         let above = above.filter(|above| *above != path);
@@ -197,33 +236,32 @@ fn lock(on_call: &OnCall, question: &Value) -> Value {
     }
     let watcher = |(watched, kind, info): &(&Watched<'_>, &str, ConnectionInfo)| {
         let (client, length) = (describe(info, now_ms), watched.path.len());
-        json!({"client": client, "kind": kind, "child": watched.child, "length": length})
+        LockWatcher { client, kind: (*kind).to_owned(), child: watched.child, length }
     };
-    json!({
-        "owners": owners.iter().map(|info| describe(info, now_ms)).collect::<Vec<_>>(),
-        "watchers": found.iter().map(watcher).collect::<Vec<_>>(),
-        "watch_count": count,
-    })
+    LockResponse {
+        owners: owners.iter().map(|info| describe(info, now_ms)).collect(),
+        watchers: found.iter().map(watcher).collect(),
+        watch_count: count,
+    }
 }
 
 /// Closes the connections of a session, or those from `host`, or from `port` of that host, but not
 /// the one of the session `except`. With `bar_ms` the session cannot be resumed for so long.
-fn disconnect(on_call: &OnCall, question: &Value, session: Option<SessionId>) -> Value {
+fn disconnect(on_call: &OnCall, question: &Disconnect) -> DisconnectResponse {
+    let Disconnect { session, host, port, except, bar_ms } = *question;
+    let (session, except) = (session.map(|session| session.0), except.map(SessionId));
     let dispatcher = &on_call.dispatcher;
     let now = dispatcher.services.now();
     // All bars come first. Otherwise the client could move to a front that has been searched.
     let mut has_returned = false;
-    if let (Some(session), Some(for_ms)) = (session, question["bar_ms"].as_u64()) {
+    if let (Some(session), Some(for_ms)) = (session, bar_ms) {
         for reactor in &dispatcher.reactors {
             has_returned |= unpoisoned(reactor.front.lock()).bar(now, session, for_ms);
         }
     }
-    let host = question["host"].as_str().and_then(|host| host.parse::<IpAddr>().ok());
-    let (port, except) = (question["port"].as_u64(), question["except"].as_i64().map(SessionId));
     let is_chosen = |info: &ConnectionInfo| {
         let address = address_of(info);
-        let is_there =
-            host == Some(address.ip()) && port.is_none_or(|port| port == u64::from(address.port()));
+        let is_there = host == Some(address.ip()) && port.is_none_or(|port| port == address.port());
         (is_there || Some(info.session) == session) && Some(info.session) != except
     };
     let (mut named, mut count, mut timeout_ms) = (Vec::new(), 0, 0);
@@ -237,12 +275,12 @@ fn disconnect(on_call: &OnCall, question: &Value, session: Option<SessionId>) ->
     let is_local = |session| {
         dispatcher.core().local_sessions().is_some_and(|local| local.get(session).is_some())
     };
-    json!({
-        "closed": named.iter().map(|info| describe(info, now.wall_ms)).collect::<Vec<_>>(),
-        "count": count,
-        "timeout_ms": timeout_ms,
-        "has_returned": has_returned,
-        "is_local": session.is_some_and(is_local),
-        "takes_clients": dispatcher.services.status.get().takes_clients(),
-    })
+    DisconnectResponse {
+        closed: named.iter().map(|info| describe(info, now.wall_ms)).collect(),
+        count,
+        timeout_ms,
+        has_returned,
+        is_local: session.is_some_and(is_local),
+        takes_clients: dispatcher.services.status.get().takes_clients(),
+    }
 }

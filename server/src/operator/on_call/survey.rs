@@ -1,9 +1,10 @@
 //! Puts questions to all members, this one included, and remembers which have not answered.
 
-use super::{OnCall, own};
+use super::OnCall;
+use super::own::Question;
 use crate::peers::questions::Missing;
+use oxkeeper_admin_api::{MissingMember, OnMember, to_line};
 use oxkeeper_zab::Sid;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// A series of questions. A member that has left one unanswered gets no further one.
@@ -15,20 +16,16 @@ pub struct Survey<'a> {
 }
 
 /// What a member has answered.
-pub struct Answer {
+pub struct Answer<T> {
     /// `None` on a standalone server.
     pub member: Option<Sid>,
-    pub told: Value,
+    pub told: T,
 }
 
-impl Answer {
-    /// Returns a client of this answer, marked with the number of its member.
-    pub fn marked(&self, client: &Value) -> Value {
-        let mut client = client.clone();
-        if let Some(fields) = client.as_object_mut() {
-            fields.insert("member".to_owned(), json!(self.member.map(|member| member.0)));
-        }
-        client
+impl<T> Answer<T> {
+    /// Marks a part of this answer with the number of its member.
+    pub fn marked<U>(&self, item: U) -> OnMember<U> {
+        OnMember { item, member: self.member.map(|member| member.0) }
     }
 }
 
@@ -44,7 +41,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the answers of the members that give one. The first is this member's.
-    pub fn ask(&mut self, question: &Value) -> Vec<Answer> {
+    pub fn ask<Q: Question>(&mut self, question: &Q) -> Vec<Answer<Q::Response>> {
         let present = self.others.iter().filter(|(_, missing)| missing.is_none());
         let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
         let mut answers = self.ask_one(self.me, question).into_iter().collect::<Vec<_>>();
@@ -52,21 +49,31 @@ impl<'a> Survey<'a> {
         answers
     }
 
-    pub fn ask_one(&mut self, member: Option<Sid>, question: &Value) -> Option<Answer> {
+    pub fn ask_one<Q: Question>(
+        &mut self,
+        member: Option<Sid>,
+        question: &Q,
+    ) -> Option<Answer<Q::Response>> {
         match member.filter(|_| member != self.me) {
             Some(other) => self.ask_others(&[other], question).pop(),
-            None => Some(Answer { member, told: own::answer(self.on_call, question) }),
+            None => Some(Answer { member, told: question.answer(self.on_call) }),
         }
     }
 
-    fn ask_others(&mut self, others: &[Sid], question: &Value) -> Vec<Answer> {
+    fn ask_others<Q: Question>(
+        &mut self,
+        others: &[Sid],
+        question: &Q,
+    ) -> Vec<Answer<Q::Response>> {
         let Some(members) = &self.on_call.members else { return Vec::new() };
         let outcomes =
-            members.ask(others, question.to_string().into(), || self.on_call.is_stopping());
+            members.ask(others, to_line(&question.clone().into_request()).into(), || {
+                self.on_call.is_stopping()
+            });
         let mut answers = Vec::new();
         for (member, outcome) in others.iter().zip(outcomes) {
             // A member answers `null` to a question that its release does not know.
-            let read = |text: Vec<u8>| serde_json::from_slice(&text).ok().filter(Value::is_object);
+            let read = |text: Vec<u8>| serde_json::from_slice(&text).ok();
             match outcome.and_then(|text| read(text).ok_or(Missing::Silent)) {
                 Ok(told) => answers.push(Answer { member: Some(*member), told }),
                 Err(missing) => drop(self.others.insert(*member, Some(missing))),
@@ -86,14 +93,14 @@ impl<'a> Survey<'a> {
     }
 
     /// Lists the members that have not answered, each with the cause.
-    pub fn missing(&self) -> Value {
+    pub fn missing(&self) -> Vec<MissingMember> {
         let entry = |(member, missing): (&Sid, &Option<Missing>)| {
             let cause = match (*missing)? {
                 Missing::Unreachable => "it is down, or its election port cannot be reached",
                 Missing::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
                 Missing::Busy => "it is too busy",
             };
-            Some(json!({"member": member.0, "cause": cause}))
+            Some(MissingMember { member: member.0, cause: cause.to_owned() })
         };
         self.others.iter().filter_map(entry).collect()
     }

@@ -7,13 +7,15 @@
 
 use super::own::MOST_WATCHERS;
 use super::survey::{Answer, Survey};
-use super::{OnCall, Refusal, elements, session_of, shortened};
+use super::{OnCall, Refusal, shortened};
 use crate::peers::questions::PART_BYTES;
+use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
+use oxkeeper_admin_api::on_call::{Connection, Owner, Watcher, Who};
+use oxkeeper_admin_api::{OnMember, Session};
 use oxkeeper_auth::{Identity, Permissions};
 use oxkeeper_proto::lock_order::{Roles, Ticket};
 use oxkeeper_proto::{SessionId, path, perms};
 use oxkeeper_tree::{Node, OwnerKind};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::{Duration, Instant};
 
@@ -70,7 +72,7 @@ impl OnCall {
     ///
     /// # Errors
     /// The znode does not exist, the caller may not read it, or too many others ask.
-    pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Value, Refusal> {
+    pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
         if path.len() > LONGEST_PATH_BYTES {
             let text = format!("who takes paths of up to {LONGEST_PATH_BYTES} bytes.");
             return Err(Refusal(400, text));
@@ -141,11 +143,12 @@ impl Caller<'_> {
         Ok(Lock { owned: first.into_sorted_vec(), count, is_admin })
     }
 
-    fn who(&mut self, path: &str) -> Result<Value, Refusal> {
+    fn who(&mut self, path: &str) -> Result<Who, Refusal> {
         let lock = self.read_lock(path)?;
         let now_ms = self.on_call.dispatcher.services.now().wall_ms;
         let mut survey = Survey::new(self.on_call);
-        let (mut owners, mut watchers, mut watch_count) = (BTreeMap::new(), Vec::new(), 0);
+        let mut owners: BTreeMap<SessionId, OnMember<Connection>> = BTreeMap::new();
+        let (mut watchers, mut watch_count) = (Vec::new(), 0);
         let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
         for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
             let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
@@ -153,25 +156,25 @@ impl Caller<'_> {
                 .iter()
                 .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
                 .collect();
-            let answers = survey.ask(&json!({
-                "ask": "lock",
-                "path": path,
-                "itself": number == 0,
-                "sessions": sessions.collect::<Vec<_>>(),
-                "names": children.iter().map(|owned| &owned.name).collect::<Vec<_>>(),
-            }));
+            let answers = survey.ask(&members::Lock {
+                path: path.to_owned(),
+                itself: number == 0,
+                sessions: sessions.collect(),
+                names: children.iter().map(|owned| owned.name.clone()).collect(),
+            });
             for answer in &answers {
-                for owner in elements(&answer.told["owners"]) {
+                for owner in &answer.told.owners {
                     // A member may still have the connection that a client has left.
-                    let age = |client: &Value| client["connected_ms"].as_u64();
-                    if let Some(session) = owner["session"].as_str().and_then(session_of)
-                        && owners.get(&session).is_none_or(|known| age(owner) < age(known))
+                    if let Some(Session(session)) = owner.session
+                        && owners
+                            .get(&session)
+                            .is_none_or(|known| owner.connected_ms < known.item.connected_ms)
                     {
-                        owners.insert(session, answer.marked(owner));
+                        owners.insert(session, answer.marked(owner.clone()));
                     }
                 }
-                watch_count += answer.told["watch_count"].as_u64().unwrap_or(0);
-                for told in elements(&answer.told["watchers"]) {
+                watch_count += answer.told.watch_count;
+                for told in &answer.told.watchers {
                     match self.watcher(answer, told, path, &lock, &children) {
                         Some(watcher) if watchers.len() < 2 * MOST_WATCHERS => {
                             watchers.push(watcher)
@@ -182,39 +185,43 @@ impl Caller<'_> {
                 }
             }
         }
-        watchers.sort_by_cached_key(|(place, row)| (*place, row["session"].to_string()));
+        watchers.sort_by_cached_key(|(place, row)| {
+            (*place, row.client.item.session.map(|session| session.0.to_string()))
+        });
         let mut roles = Roles::default();
         let row = |owned: &Owned| {
             let session = owned.owner;
-            let client = session.and_then(|session| owners.get(&session)).unwrap_or(&Value::Null);
+            let client = session.and_then(|session| owners.get(&session));
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
-            let shown = |key: &str| if is_shown { &client[key] } else { &Value::Null };
-            json!({
-                "role": if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket) },
-                "path": child_path(path, &owned.name),
-                "sequence": owned.ticket.sequence,
-                "session": session.map(|session| session.to_string()),
-                "age_ms": owned.ctime.map(|ctime| (now_ms - ctime).max(0)),
-                "is_connected": match session {
-                    Some(_) if client.is_object() => Some(true),
+            let shown = client.filter(|_| is_shown).map(|client| &client.item);
+            Owner {
+                role: if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket) }
+                    .to_owned(),
+                path: child_path(path, &owned.name),
+                sequence: owned.ticket.sequence,
+                session: session.map(Session),
+                age_ms: owned.ctime.map(|ctime| (now_ms - ctime).max(0)),
+                is_connected: match session {
+                    Some(_) if client.is_some() => Some(true),
                     Some(_) => survey.is_whole().then_some(false),
                     None => None,
                 },
-                "member": client["member"],
-                "address": shown("address"),
-                "identities": shown("identities"),
-                "connected_ms": shown("connected_ms"),
-            })
+                member: client.and_then(|client| client.member),
+                address: shown.map(|client| client.address.clone()),
+                identities: shown.map(|client| client.identities.clone()),
+                connected_ms: shown.map(|client| client.connected_ms),
+                opened_on: None,
+            }
         };
-        Ok(json!({
-            "path": path,
-            "ephemerals": lock.owned.iter().map(row).collect::<Vec<_>>(),
-            "ephemeral_count": lock.count,
-            "watchers": watchers.into_iter().map(|(_, row)| row).collect::<Vec<_>>(),
-            "watch_count": watch_count,
-            "may_see_all": may_see_all,
-            "missing": survey.missing(),
-        }))
+        Ok(Who {
+            path: path.to_owned(),
+            ephemerals: lock.owned.iter().map(row).collect(),
+            ephemeral_count: lock.count,
+            watchers: watchers.into_iter().map(|(_, row)| row).collect(),
+            watch_count: Some(watch_count),
+            may_see_all: Some(may_see_all),
+            missing: survey.missing(),
+        })
     }
 
     /// Returns a watcher with its place in the list, unless the caller may not see it. Not even its
@@ -222,29 +229,27 @@ impl Caller<'_> {
     /// session over.
     fn watcher(
         &mut self,
-        answer: &Answer,
-        told: &Value,
+        answer: &Answer<LockResponse>,
+        told: &LockWatcher,
         path: &str,
         lock: &Lock,
         children: &[&Owned],
-    ) -> Option<(Option<(u64, i64)>, Value)> {
-        let (place, watched, is_admin) = match told["child"].as_u64() {
+    ) -> Option<(Option<(u64, i64)>, Watcher)> {
+        let (place, watched, is_admin) = match told.child {
             Some(at) => {
-                let child = children.get(at as usize)?;
+                let child = children.get(at)?;
                 (Some(child.rank), child_path(path, &child.name), child.is_admin)
             }
             None => {
-                let watched = path.get(..told["length"].as_u64()? as usize)?;
+                let watched = path.get(..told.length)?;
                 let tree = self.on_call.dispatcher.tree();
                 (None, watched.to_owned(), self.permits(&tree.get(watched)?, perms::ADMIN))
             }
         };
-        let mut row = answer.marked(&told["client"]);
-        let is_own = row["session"].as_str().and_then(session_of) == Some(self.session);
-        let fields = row.as_object_mut().filter(|_| is_own || (is_admin && lock.is_admin))?;
-        fields.insert("path".to_owned(), watched.into());
-        fields.insert("kind".to_owned(), told["kind"].clone());
-        Some((place, row))
+        let is_own = told.client.session == Some(Session(self.session));
+        let client = answer.marked(told.client.clone());
+        let row = Watcher { client, path: watched, kind: told.kind.clone() };
+        (is_own || (is_admin && lock.is_admin)).then_some((place, row))
     }
 }
 

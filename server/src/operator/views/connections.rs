@@ -4,10 +4,10 @@ use super::Views;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::operator::slices::{self, SLICE};
 use crate::system::locks::unpoisoned;
-use oxkeeper_monitor::admin::http::{Request, Response};
+use oxkeeper_admin_api::clients::Clients;
 use oxkeeper_monitor::clients::{Client, Selection};
 use oxkeeper_monitor::four_letter::{ConnectionSession, ConnectionView};
-use oxkeeper_monitor::json::Json;
+use oxkeeper_monitor::json::pretty;
 use oxkeeper_proto::{OpCode, SessionId, perms};
 use oxkeeper_replica::front::{ConnectionInfo, Front};
 use std::ops::Range;
@@ -46,24 +46,6 @@ impl Views {
         }
     }
 
-    /// Answers `/api/clients`, for a caller who may know the clients.
-    pub fn clients(&self, request: &Request) -> Response {
-        let (status, text) = match Selection::parse(|key| request.parameter(key)) {
-            Ok(selection) => (200, self.selected_clients(selection)),
-            Err(error) => {
-                let mut json = Json::default();
-                json.object(|json| json.key("error").text(&error.to_string()));
-                (400, json.into_text())
-            }
-        };
-        Response::text(status, "application/json", text)
-    }
-
-    /// Returns what [`Self::clients`] answers to these parameters.
-    pub fn clients_text(&self, limit: usize, session: Option<SessionId>) -> String {
-        self.selected_clients(Selection { limit, session, ..Selection::default() })
-    }
-
     /// Answers the word `clts`. Its caller cannot log in, so identities are shown only where a
     /// client without a login is served and has ADMIN on `/`.
     pub fn clients_for_anybody(&self) -> String {
@@ -72,10 +54,11 @@ impl Views {
             |root: oxkeeper_tree::Node<'_>| schemes.permits(root.acl(), perms::ADMIN, &[]);
         let shows_identities =
             schemes.admits(&[]) && self.dispatcher.tree().get("/").is_some_and(is_open);
-        self.selected_clients(Selection { shows_identities, ..Selection::default() }) + "\n"
+        pretty(&self.clients(Selection { shows_identities, ..Selection::default() })) + "\n"
     }
 
-    fn selected_clients(&self, selection: Selection) -> String {
+    /// Returns what the clients of this server use.
+    pub fn clients(&self, selection: Selection) -> Clients {
         // Held throughout, so that the samples behind the rates are taken in order.
         let mut rates = unpoisoned(self.rates.lock());
         let mut clients = Vec::new();

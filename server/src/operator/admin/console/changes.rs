@@ -10,15 +10,16 @@ use crate::operator::admin::Attached;
 use crate::operator::on_call::{Refusal, shortened};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::console::{self as api, Change, ChangeOrGap, Changes, Encoding};
+use oxkeeper_admin_api::routes::ChangesQuery;
 use oxkeeper_auth::{Identity, Schemes, user_name};
 use oxkeeper_history::{
     Action, Bound, Budget, Data, Detail, Entry, Error, Event, History, Line, Query, Scope, Source,
     Value as Version, difference,
 };
-use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_proto::acl::AclEntry;
 use oxkeeper_proto::{AclList, SessionId, Zxid, path, perms};
-use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// Changes on a page.
@@ -37,11 +38,15 @@ const MOST_LINES: usize = 100;
 const LONGEST_LINE: usize = 500;
 
 /// Answers with a page of changes, newest first.
-pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Result<Value, Refusal> {
+pub fn answer(
+    attached: &Attached,
+    ids: &[Identity],
+    asked: &ChangesQuery,
+) -> Result<Changes, Refusal> {
     let services = &attached.services;
-    let path = request.parameter("path").unwrap_or("/");
+    let path = asked.path.as_deref().unwrap_or("/");
     path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
-    let until = request.parameter("until").filter(|text| !text.is_empty()).map(parse_zxid);
+    let until = asked.until.as_deref().filter(|text| !text.is_empty()).map(parse_zxid);
     let until = until.transpose()?;
     let search = || {
         if !services.status.get().is_serving() {
@@ -93,11 +98,11 @@ pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Resul
                         let compares = Instant::now() < compares_until;
                         let change = reader.change(event, &incarnations.of(event), compares);
                         has_hidden |= change.is_none();
-                        changes.extend(change);
+                        changes.extend(change.map(Box::new).map(ChangeOrGap::Change));
                     }
                     Entry::Gap(gap) => {
                         incarnations.pass_gap();
-                        changes.push(json!({"gap": gap.to_string()}));
+                        changes.push(ChangeOrGap::Gap { gap: gap.to_string() });
                     }
                     Entry::Note(_) => {}
                 }
@@ -116,13 +121,13 @@ pub fn answer(attached: &Attached, ids: &[Identity], request: &Request) -> Resul
         if let Some(older) = older {
             attached.bookmarks.save(path, older, &incarnations);
         }
-        Ok(json!({
-            "path": path,
-            "changes": changes,
-            "older": older.map(|zxid| zxid.to_string()),
-            "known_since_ms": beginning.as_ref().map(|moment| moment.time_ms),
-            "known_since_zxid": beginning.as_ref().map(|moment| moment.zxid.to_string()),
-        }))
+        Ok(Changes {
+            path: path.to_owned(),
+            changes,
+            older: older.map(|zxid| zxid.to_string()),
+            known_since_ms: beginning.as_ref().map(|moment| moment.time_ms),
+            known_since_zxid: beginning.as_ref().map(|moment| moment.zxid.to_string()),
+        })
     };
     attached.searches.pass(|| services.is_stopping(), search)
 }
@@ -179,7 +184,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns what the caller may know of an event.
-    fn change(&self, event: &Event, of: &Incarnation, compares: bool) -> Option<Value> {
+    fn change(&self, event: &Event, of: &Incarnation, compares: bool) -> Option<Change> {
         let permitted_last = |permission| match of {
             Incarnation::Live => true,
             Incarnation::Deleted(acl) => self.permits(acl.as_ref(), permission),
@@ -211,36 +216,37 @@ impl<'a> Reader<'a> {
         let acl = |side: Option<&Version>| Some(acl_texts(side.filter(|_| is_acl)?.acl.as_ref()?));
         let bytes = before.zip(after).filter(|_| compares && !is_acl);
         let lines = bytes.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
-        Some(json!({
-            "zxid": event.zxid.to_string(),
-            "time_ms": event.time_ms,
-            "operation": action.name(),
-            "is_in_multi": event.is_in_multi,
-            "with_session": ending,
-            "session": has_session.then(|| event.session.to_string()),
-            "address": client.map(|client| client.address.to_string()),
-            "identities": client.map(|client| &client.identities),
-            "size": after.and(event.size),
-            "version": version,
-            "is_hidden": !may_read || sides.iter().flatten().count() > before.iter().chain(&after).count(),
-            "before": data(before),
-            "after": data(after),
-            "acl_before": acl(before),
-            "acl_after": acl(after),
-            "difference": lines.as_deref().map(line_texts),
-        }))
+        Some(Change {
+            zxid: event.zxid.to_string(),
+            time_ms: event.time_ms,
+            operation: action.name(),
+            is_in_multi: event.is_in_multi,
+            with_session: ending,
+            session: has_session.then_some(Session(event.session)),
+            address: client.map(|client| client.address.to_string()),
+            identities: client.map(|client| client.identities.clone()),
+            size: after.and(event.size),
+            version,
+            is_hidden: !may_read
+                || sides.iter().flatten().count() > before.iter().chain(&after).count(),
+            before: data(before),
+            after: data(after),
+            acl_before: acl(before),
+            acl_after: acl(after),
+            difference: lines.as_deref().map(line_texts),
+        })
     }
 }
 
 /// Returns the beginning of a value.
-fn data(data: &Data) -> Value {
-    let Some(bytes) = data.bytes() else { return json!({"encoding": "unknown"}) };
+fn data(data: &Data) -> api::Data {
+    let Some(bytes) = data.bytes() else { return api::Data::default() };
     let shown = &bytes[..bytes.len().min(MOST_DATA_BYTES)];
     let (encoding, text) = match std::str::from_utf8(bytes) {
-        Ok(_) => ("text", shown.utf8_chunks().map(|chunk| chunk.valid()).collect()),
-        Err(_) => ("base64", STANDARD.encode(shown)),
+        Ok(_) => (Encoding::Text, shown.utf8_chunks().map(|chunk| chunk.valid()).collect()),
+        Err(_) => (Encoding::Base64, STANDARD.encode(shown)),
     };
-    json!({"encoding": encoding, "data": text, "is_cut_off": shown.len() < bytes.len()})
+    api::Data { encoding, data: Some(text), is_cut_off: Some(shown.len() < bytes.len()) }
 }
 
 /// Returns the entries of an ACL. Hashes of passwords are masked for every caller.

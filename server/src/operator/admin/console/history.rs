@@ -7,8 +7,8 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::health::{self, story_of_election};
 use crate::system::locks::unpoisoned;
+use oxkeeper_admin_api::console::{Incident, Timeline};
 use oxkeeper_monitor::health::Finding;
-use oxkeeper_monitor::json::Json;
 use oxkeeper_monitor::metrics::{Distribution, Lasting, Metrics, Stage, Summary};
 use oxkeeper_zab::{PeerCounts, Sid};
 use std::collections::VecDeque;
@@ -81,34 +81,26 @@ impl History {
         Self { records, thread: thread.ok().map(|thread| (end, thread)) }
     }
 
-    /// Writes samples later than `since_ms`, and all events.
-    pub fn write(&self, since_ms: i64, json: &mut Json) {
+    /// Returns the samples later than `since_ms`, and all events.
+    pub fn since(&self, since_ms: i64) -> Timeline {
         let records = unpoisoned(self.records.lock());
-        json.key("columns").array(|json| COLUMNS.iter().for_each(|name| json.text(name)));
-        json.key("interval_ms").integer((LOOK_INTERVAL * LOOKS_PER_SAMPLE).as_millis() as u64);
-        json.key("samples").array(|json| {
-            for sample in records.samples.iter().filter(|sample| sample.at_ms > since_ms) {
-                json.array(|json| {
-                    json.integer(sample.at_ms);
-                    // Two decimals are more than a chart shows.
-                    sample.values.iter().for_each(|value| {
-                        json.decimal((f64::from(*value) * 100.0).round() / 100.0)
-                    });
-                });
-            }
-        });
-        json.key("events").array(|json| {
-            for event in records.events.iter().rev() {
-                json.object(|json| {
-                    json.key("at_ms").integer(event.at_ms);
-                    match event.until_ms {
-                        Some(until_ms) => json.key("until_ms").integer(until_ms),
-                        None => json.key("until_ms").null(),
-                    }
-                    json.key("what").text(&event.what);
-                });
-            }
-        });
+        let row = |sample: &Sample| {
+            // Two decimals are more than a chart shows.
+            let [a, b, c, d, e, f, g] =
+                sample.values.map(|value| (f64::from(value) * 100.0).round() / 100.0);
+            (sample.at_ms, a, b, c, d, e, f, g)
+        };
+        let incident = |event: &Event| Incident {
+            at_ms: event.at_ms,
+            until_ms: event.until_ms,
+            what: event.what.clone(),
+        };
+        Timeline {
+            columns: &COLUMNS,
+            interval_ms: (LOOK_INTERVAL * LOOKS_PER_SAMPLE).as_millis() as u64,
+            samples: records.samples.iter().filter(|one| one.at_ms > since_ms).map(row).collect(),
+            events: records.events.iter().rev().map(incident).collect(),
+        }
     }
 }
 

@@ -3,9 +3,8 @@
 use crate::operator::admin::{Attached, guard};
 use crate::operator::slices;
 use crate::system::locks::unpoisoned;
+use oxkeeper_admin_api::console as api;
 use oxkeeper_auth::Identity;
-use oxkeeper_monitor::admin::http::Response;
-use oxkeeper_monitor::json::Json;
 use oxkeeper_proto::perms;
 use oxkeeper_tree::watches::cost_of_path;
 use std::cmp::Reverse;
@@ -35,30 +34,23 @@ struct Found {
 
 /// Answers with the result of the last search, or of a new one. ACLs may have changed since the
 /// search, so they are asked again.
-pub fn answer(attached: &Attached, ids: &[Identity]) -> Response {
+pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > SEARCH_LASTS) {
         *found = Some(search(attached));
     }
     let found = found.as_ref().expect("made above");
-    let list = |json: &mut Json, key: &str, list: &[(usize, String)]| {
-        json.key(key).array(|json| {
-            for (size, path) in list.iter().filter(|(_, path)| guard::may_see(attached, ids, path))
-            {
-                json.object(|json| {
-                    json.key("path").text(path);
-                    json.key("size").integer(*size as u64);
-                });
-            }
-        });
+    let visible = |list: &[(usize, String)]| {
+        let visible = list.iter().filter(|(_, path)| guard::may_see(attached, ids, path));
+        visible.map(|(size, path)| api::LargeNode { path: path.clone(), size: *size }).collect()
     };
-    super::answer(200, |json| {
-        json.key("searched").integer(found.searched as u64);
-        json.key("most").integer(MOST_SEARCHED as u64);
-        json.key("is_whole").boolean(found.is_whole);
-        list(json, "by_data", &found.by_data);
-        list(json, "by_children", &found.by_children);
-    })
+    api::Largest {
+        searched: found.searched,
+        most: MOST_SEARCHED,
+        is_whole: found.is_whole,
+        by_data: visible(&found.by_data),
+        by_children: visible(&found.by_children),
+    }
 }
 
 /// A znode whose children are still to be visited.

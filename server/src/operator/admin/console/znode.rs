@@ -3,12 +3,14 @@
 //! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL
 //! need READ or ADMIN. Each request carries its login, which is not stored.
 
-use super::{answer, refuse};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::operator::admin::Attached;
+use crate::operator::admin::guard::Refusal;
+use crate::operator::admin::{Attached, answer, refuse};
 use crate::operator::loopback::{self, Change, ChangeError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_admin_api::console::{Edited, Encoding, Node, Stat, VisibleStat};
+use oxkeeper_admin_api::routes::{EditQuery, NodeQuery};
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_proto::{AclList, ErrorCode, perms};
@@ -109,13 +111,12 @@ fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
 }
 
 /// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children.
-pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Response {
-    let path = request.parameter("path").unwrap_or("/");
+pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<Node, Refusal> {
+    let path = query.path.as_deref().unwrap_or("/");
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
-        drop(tree);
-        return refuse(404, "There is no such znode.");
+        return Err((404, "There is no such znode."));
     };
     let may_read = schemes.permits(node.acl(), perms::READ, ids);
     let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
@@ -127,9 +128,9 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
         .flatten();
     let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
     let wanted = Wanted {
-        filter: request.parameter("filter").unwrap_or_default(),
-        after: request.parameter("after").unwrap_or_default(),
-        before: request.parameter("before").unwrap_or_default(),
+        filter: query.filter.as_deref().unwrap_or_default(),
+        after: query.after.as_deref().unwrap_or_default(),
+        before: query.before.as_deref().unwrap_or_default(),
     };
     drop(tree);
     let page = if may_read {
@@ -137,60 +138,42 @@ pub fn show(attached: &Attached, ids: &[Identity], request: &Request) -> Respons
     } else {
         Page::default()
     };
-    answer(200, |json| {
-        json.key("path").text(path);
-        json.key("may_read").boolean(may_read);
-        json.key("is_ephemeral").boolean(is_ephemeral);
-        json.key("stat").object(|json| {
-            if !may_see_acl {
-                return;
-            }
-            // As text, since numbers in a browser have 53 bits.
-            for (key, value) in [
-                ("czxid", stat.czxid),
-                ("mzxid", stat.mzxid),
-                ("pzxid", stat.pzxid),
-                ("ephemeralOwner", stat.ephemeral_owner),
-            ] {
-                json.key(key).text(&format!("{value:#x}"));
-            }
-            json.key("ctime").integer(stat.ctime);
-            json.key("mtime").integer(stat.mtime);
-            for (key, value) in [
-                ("version", stat.version),
-                ("cversion", stat.cversion),
-                ("aclVersion", stat.aversion),
-                ("dataLength", stat.data_length),
-            ] {
-                json.key(key).integer(value);
-            }
-            json.key("numChildren").integer(stat.num_children);
-        });
-        match &data {
-            None => json.key("data").null(),
-            Some(data) => match std::str::from_utf8(data) {
-                Ok(text) => {
-                    json.key("encoding").text("text");
-                    json.key("data").text(text);
-                }
-                Err(_) => {
-                    json.key("encoding").text("base64");
-                    json.key("data").text(&STANDARD.encode(data));
-                }
-            },
-        }
-        json.key("is_cut_off").boolean(
-            data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length)),
-        );
-        json.key("acl").array(|json| {
-            for entry in acl.iter().flat_map(|acl| acl.iter()) {
-                json.text(&format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms)));
-            }
-        });
-        json.key("child_count").integer(child_count as u64);
-        json.key("matching").integer(page.matching as u64);
-        json.key("first").integer(page.first as u64);
-        json.key("children").array(|json| page.names.iter().for_each(|child| json.text(child)));
+    let is_cut_off =
+        data.as_ref().is_some_and(|data| (data.len() as i64) < i64::from(stat.data_length));
+    let encode = |data| match String::from_utf8(data) {
+        Ok(text) => (Encoding::Text, text),
+        Err(error) => (Encoding::Base64, STANDARD.encode(error.as_bytes())),
+    };
+    let (encoding, data) = data.map(encode).unzip();
+    let stat = may_see_acl.then(|| Stat {
+        czxid: format!("{:#x}", stat.czxid),
+        mzxid: format!("{:#x}", stat.mzxid),
+        pzxid: format!("{:#x}", stat.pzxid),
+        ephemeral_owner: format!("{:#x}", stat.ephemeral_owner),
+        ctime: stat.ctime,
+        mtime: stat.mtime,
+        version: stat.version,
+        cversion: stat.cversion,
+        acl_version: stat.aversion,
+        data_length: stat.data_length,
+        num_children: stat.num_children,
+    });
+    let entries = acl.iter().flat_map(|acl| acl.iter());
+    Ok(Node {
+        path: path.to_owned(),
+        may_read,
+        is_ephemeral,
+        stat: VisibleStat { stat },
+        encoding,
+        data,
+        is_cut_off,
+        acl: entries
+            .map(|entry| format!("{}:{}:{}", entry.scheme, entry.id, letters(entry.perms)))
+            .collect(),
+        child_count,
+        matching: page.matching,
+        first: page.first,
+        children: page.names,
     })
 }
 
@@ -216,7 +199,8 @@ pub fn edit(
     request: &Request,
     body: &mut Body<'_, '_>,
 ) -> Response {
-    let (Some(path), Some(what)) = (request.parameter("path"), request.parameter("do")) else {
+    let query: EditQuery = request.parameters();
+    let (Some(path), Some(what)) = (query.path.as_deref(), query.action.as_deref()) else {
         return refuse(400, "path and do are wanted.");
     };
     // A browser sends its address and its certificate for a page of any site, but this field only
@@ -230,7 +214,7 @@ pub fn edit(
     if !path.starts_with('/') || path.len() < 2 {
         return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
     }
-    let version = match request.parameter("version").map_or(Ok(-1), str::parse) {
+    let version = match query.version.as_deref().map_or(Ok(-1), str::parse) {
         Ok(version) => version,
         Err(_) => return refuse(400, "The version is no number."),
     };
@@ -257,7 +241,7 @@ pub fn edit(
         .collect();
     log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
     match loopback::change(&attached.tasks, request.peer, ids, path, &change) {
-        Ok(()) => answer(200, |json| json.key("done").boolean(true)),
+        Ok(()) => answer(Ok(Edited { done: true })),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => {
             refuse(409, "Somebody has changed it since: load it again.")
         }

@@ -1,0 +1,78 @@
+//! The response of `/api/health` and of the four-letter command `hlth`. Times are milliseconds
+//! since 1970.
+
+use serde::{Deserialize, Serialize};
+
+/// The health of a server, and of its ensemble as far as it knows.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Health {
+    /// `well`, `warning` or `critical`.
+    pub verdict: String,
+    pub summary: String,
+    /// `none`, `reads` or `all`.
+    pub serving: String,
+    pub role: String,
+    pub leader: Option<i64>,
+    pub since_ms: i64,
+    pub now_ms: i64,
+    /// The worst first.
+    pub findings: Vec<Finding>,
+    pub members: Vec<Member>,
+    pub ports: Vec<Port>,
+}
+
+impl Health {
+    /// Reads a response. `None`: the server does not know the command, or does not allow it.
+    pub fn read(text: &str) -> Option<Self> {
+        serde_json::from_str::<Self>(text).ok().filter(|health| !health.verdict.is_empty())
+    }
+}
+
+/// A failed health check.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Finding {
+    pub kind: String,
+    /// `note`, `warning` or `critical`.
+    pub severity: String,
+    pub member: Option<i64>,
+    pub since_ms: i64,
+    pub what: String,
+    pub remedy: String,
+}
+
+/// A member of the ensemble.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub sid: i64,
+    pub is_self: bool,
+    /// `up`, `joining`, `missing` or `unknown`.
+    pub state: String,
+    pub role: String,
+    pub since_ms: i64,
+    pub heard_ms: Option<i64>,
+    /// Transactions that it has not acknowledged.
+    pub behind: Option<u64>,
+    /// Whether its configuration has the same voters.
+    pub agrees: Option<bool>,
+    /// Its quorum address.
+    pub address: String,
+    /// Its client address; empty if the configuration has none.
+    pub client: String,
+}
+
+/// The security settings of a port.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Port {
+    pub purpose: String,
+    pub port: Option<u16>,
+    /// `off`, `optional` or `required`.
+    pub tls: String,
+    pub needs_certificate: bool,
+    pub needs_login: bool,
+    /// All of this as a phrase.
+    pub protection: String,
+}

@@ -1,0 +1,168 @@
+//! The requests that a member sends to the others about their clients, and the responses.
+//!
+//! The sender has checked the caller's permissions. A member responds with `null` to a request that
+//! it does not know.
+
+use crate::Session;
+use crate::clients::{Usage, Watch};
+use crate::on_call::Connection;
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+
+/// A request of another member.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "snake_case")]
+pub enum Request {
+    /// Returns whether the member serves clients, as a bare boolean.
+    Serving,
+    Heaviest(Heaviest),
+    Client(Client),
+    Lock(Lock),
+    Disconnect(Disconnect),
+    Close(Close),
+}
+
+/// Asks for [`Clients`](crate::clients::Clients).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Heaviest {}
+
+/// Asks for the connection of a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Client {
+    pub session: Session,
+}
+
+/// The response to [`Client`]. It is empty if the member has no such connection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientResponse {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<Usage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watches: Option<Vec<Watch>>,
+}
+
+/// Asks for the clients around a lock.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lock {
+    pub path: String,
+    /// Whether the watchers of `path`, and recursive ones above it, are wanted.
+    pub itself: bool,
+    /// The sessions whose connections are wanted.
+    pub sessions: Vec<i64>,
+    /// The children whose watchers are wanted.
+    pub names: Vec<String>,
+}
+
+/// The response to [`Lock`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LockResponse {
+    pub owners: Vec<Connection>,
+    pub watchers: Vec<LockWatcher>,
+    pub watch_count: usize,
+}
+
+/// A watch. Its path is not repeated, since it may be long.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LockWatcher {
+    pub client: Connection,
+    pub kind: String,
+    /// An index into [`Lock::names`].
+    pub child: Option<usize>,
+    /// Without `child`, the watched path is this many bytes of [`Lock::path`].
+    pub length: usize,
+}
+
+/// Closes the connections of a session, or those from a host or from one of its ports.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Disconnect {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<Session>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<IpAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// A session whose connection stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub except: Option<i64>,
+    /// For so long the session cannot be resumed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bar_ms: Option<u64>,
+}
+
+/// The response to [`Disconnect`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DisconnectResponse {
+    /// The first of the `count` closed connections.
+    pub closed: Vec<Connection>,
+    pub count: u64,
+    /// The longest session timeout among them.
+    pub timeout_ms: i32,
+    /// Whether the client has tried to resume its barred session.
+    pub has_returned: bool,
+    /// Whether the session is local to this member.
+    pub is_local: bool,
+    pub takes_clients: bool,
+}
+
+/// Closes a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Close {
+    pub session: Session,
+}
+
+/// The response to [`Close`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CloseResponse {
+    pub error: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::on_call::{Inquiry, Stopped};
+    use crate::to_line;
+    use serde::de::DeserializeOwned;
+
+    fn again<T: Serialize + DeserializeOwned>(text: &str) -> String {
+        to_line(&serde_json::from_str::<T>(text).expect(text))
+    }
+
+    #[test]
+    fn messages_are_those_of_release_0_2_0() {
+        for text in [
+            r#"{"ask":"serving"}"#,
+            r#"{"ask":"heaviest"}"#,
+            r#"{"ask":"client","session":"0xff00000000000001"}"#,
+            r#"{"ask":"lock","itself":true,"names":["a"],"path":"/l","sessions":[-7]}"#,
+            r#"{"ask":"disconnect","bar_ms":20000,"session":"0x1"}"#,
+            r#"{"ask":"disconnect","except":5,"host":"::1","port":7}"#,
+            r#"{"ask":"close","session":"0x1"}"#,
+        ] {
+            assert_eq!(again::<Request>(text), text);
+        }
+        let nulls = r#"{"ask":"disconnect","except":null,"host":null,"port":null,"session":"0x1"}"#;
+        assert_eq!(again::<Request>(nulls), r#"{"ask":"disconnect","session":"0x1"}"#);
+        for text in
+            [r#"{"ask":"end","now":true,"target":"1"}"#, r#"{"ask":"has_ended","target":"1"}"#]
+        {
+            assert_eq!(again::<Inquiry>(text), text);
+        }
+        for text in [
+            r#"{"closed":[{"address":"[::1]:7","connected_ms":1,"identities":[],"member":null,"session":null}],"closed_count":1,"missing":[]}"#,
+            r#"{"closed":[],"closed_count":0,"has_ended":false,"is_told_first":true,"missing":[],"session":"0x1","within_ms":9}"#,
+        ] {
+            assert_eq!(again::<Stopped>(text), text);
+        }
+        assert_eq!(again::<ClientResponse>(r#"{"of_a_later_release":1}"#), "{}");
+        assert!(serde_json::from_str::<CloseResponse>("null").is_err());
+        assert!(serde_json::from_str::<Request>(r#"{"ask":"of_a_later_release"}"#).is_err());
+    }
+}

@@ -1,0 +1,110 @@
+//! `who`, `disconnect` and `endsession`. The responses are the same over HTTP and on the client
+//! port.
+
+use crate::{MissingMember, OnMember, Session};
+use serde::{Deserialize, Serialize};
+
+/// A request on the client port; see [`oxkeeper_proto::inquiry`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "snake_case")]
+pub enum Inquiry {
+    /// Returns [`Who`].
+    Who { path: String },
+    /// Closes the connections of a session or an address. Returns [`Stopped`].
+    Disconnect { target: String },
+    /// Closes a session. Returns [`Stopped`].
+    End {
+        target: String,
+        /// Whether to do so without waiting until the client has noticed.
+        #[serde(default)]
+        now: bool,
+    },
+    /// Returns [`HasEnded`].
+    HasEnded { target: String },
+}
+
+/// Who holds a lock, who waits for it, and who watches it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Who {
+    pub path: String,
+    /// In the order of their sequence numbers. Persistent contenders for the lock are included.
+    pub ephemerals: Vec<Owner>,
+    pub ephemeral_count: usize,
+    pub watchers: Vec<Watcher>,
+    /// `None` if the command line has read the tree of a server that does not know `who`.
+    pub watch_count: Option<usize>,
+    pub may_see_all: Option<bool>,
+    pub missing: Vec<MissingMember>,
+}
+
+/// A znode with the client that owns it. What the caller may not see is `None`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Owner {
+    /// `holder`, `waiter` or `owner`.
+    pub role: String,
+    pub path: String,
+    pub sequence: Option<u64>,
+    pub session: Option<Session>,
+    pub age_ms: Option<i64>,
+    /// `None` if that is unknown.
+    pub is_connected: Option<bool>,
+    pub member: Option<i64>,
+    pub address: Option<String>,
+    pub identities: Option<Vec<String>>,
+    pub connected_ms: Option<i64>,
+    /// The server that opened the session. Only the command line adds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opened_on: Option<u8>,
+}
+
+/// A watch with its client.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Watcher {
+    #[serde(flatten)]
+    pub client: OnMember<Connection>,
+    pub path: String,
+    /// `data`, `children`, `persistent` or `recursive`.
+    pub kind: String,
+}
+
+/// Who is at the other end of a connection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Connection {
+    pub session: Option<Session>,
+    pub address: String,
+    pub identities: Vec<String>,
+    pub connected_ms: i64,
+}
+
+/// The connections that were closed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stopped {
+    pub closed: Vec<OnMember<Connection>>,
+    pub closed_count: u64,
+    pub missing: Vec<MissingMember>,
+    /// Only if a session is to be closed.
+    #[serde(flatten)]
+    pub ending: Option<Ending>,
+}
+
+/// How far the closing of a session is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ending {
+    pub session: Session,
+    pub has_ended: bool,
+    pub within_ms: u64,
+    /// Whether the client is notified before its ephemerals are deleted.
+    pub is_told_first: bool,
+}
+
+/// Whether a session is closed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HasEnded {
+    pub has_ended: bool,
+}

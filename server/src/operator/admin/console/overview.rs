@@ -1,0 +1,180 @@
+//! The figures of this server for the console's overview, and its most watched paths.
+
+use crate::operator::admin::{Attached, guard};
+use crate::operator::on_call;
+use oxkeeper_admin_api::console::{
+    BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, WatchedPath, Watches,
+};
+use oxkeeper_auth::Identity;
+use oxkeeper_config::AdminConfig;
+use oxkeeper_monitor::admin::commands::QuorumView;
+use oxkeeper_monitor::four_letter::{ConnectionView, Needs};
+use oxkeeper_monitor::metrics::{Reading, Summary, SummaryReading, SummarySet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// Bounds on the lists in answers.
+const MOST_CONNECTIONS: usize = 500;
+const MOST_WATCHED_PATHS: usize = 200;
+const MOST_NAMESPACES: usize = 20;
+const MOST_BUSY_PATHS: usize = 20;
+/// Paths with less than this part of the requests of the busiest one are not listed.
+const LEAST_BUSY: f64 = 0.01;
+
+pub fn overview(
+    attached: &Attached,
+    config: &AdminConfig,
+    ids: &[Identity],
+    peer: IpAddr,
+) -> Overview {
+    let (dispatcher, services) = (&attached.dispatcher, &attached.services);
+    let only_from = (!on_call::may_see_clients(dispatcher, ids)).then_some(peer);
+    let needs = Needs {
+        connections: true,
+        statistics: true,
+        watch_summary: true,
+        directory_sizes: true,
+        ..Needs::default()
+    };
+    let (sessions, ephemerals, data_bytes) = {
+        let tree = dispatcher.tree();
+        (tree.session_count(), tree.ephemeral_count(), tree.approximate_data_size())
+    };
+    let counts = dispatcher.core().counts();
+    let reading = services.metrics.read();
+    let quorum = attached.quorum();
+    // `gather` holds locks, so the tree is asked before.
+    let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MOST_BUSY_PATHS);
+    busy_paths.retain(|busy| guard::may_see(attached, ids, &busy.path));
+    let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
+    busy_paths.retain(|busy| busy.reads + busy.writes >= least);
+    let busiest = busiest(&reading, |path| guard::may_see(attached, ids, path));
+    // Both sizes are those of the same directory if there is only one.
+    let has_two_directories = services.config.data_dir != services.config.data_log_dir;
+    attached.views.gather(needs, |view| Overview {
+        version: view.version.to_owned(),
+        serving: view.serving,
+        mode: view.mode.word().to_owned(),
+        edit: config.console_edit,
+        ends_sessions: services.config.operator.ends_sessions,
+        commands: config.command_url.clone(),
+        uptime_ms: services.uptime_ms(),
+        zxid: view.statistics.zxid.to_string(),
+        nodes: view.statistics.nodes,
+        ephemerals,
+        data_bytes,
+        disk_bytes: view.data_dir_size_bytes
+            + if has_two_directories { view.log_dir_size_bytes } else { 0 },
+        snapshot_dir_bytes: view.data_dir_size_bytes,
+        log_dir_bytes: view.log_dir_size_bytes,
+        sessions,
+        outstanding: view.statistics.outstanding,
+        received: view.statistics.packets_received,
+        sent: view.statistics.packets_sent,
+        watches: view.watch_summary.watches,
+        watched_paths: view.watch_summary.paths,
+        reads: latencies(reading.summary(Summary::ReadLatency)),
+        updates: latencies(reading.summary(Summary::UpdateLatency)),
+        fsyncs: latencies(reading.summary(Summary::FsyncTime)),
+        connection_count: view.connections.len(),
+        connections: connections(&view.connections, only_from),
+        busiest,
+        busy_paths_on: services.busy_paths.is_on(),
+        busy_paths: busy_paths
+            .into_iter()
+            .map(|busy| BusyPath { path: busy.path, reads: busy.reads, writes: busy.writes })
+            .collect(),
+        members: quorum.as_ref().map(members).unwrap_or_default(),
+        elections: quorum.is_some().then_some(Elections {
+            last_ms: counts.peer.last_election_ms,
+            last_leaderless_ms: counts.peer.last_leaderless_ms,
+            kept: counts.kept,
+            handed_on: counts.handed_on,
+        }),
+    })
+}
+
+/// Returns the configured members. `/api/health` tells whether they are up.
+fn members(quorum: &QuorumView) -> Vec<Member> {
+    let voters = quorum.voters.iter().map(|voter| Member {
+        sid: voter.sid,
+        address: voter.server_addresses.first().cloned().unwrap_or_default(),
+        client: voter.client_address.clone(),
+        role: if voter.sid == quorum.leader_id { "leader" } else { "follower" }.to_owned(),
+        is_self: voter.sid == quorum.my_id,
+    });
+    let observers = quorum.observers.iter().map(|observer| Member {
+        sid: observer.sid,
+        address: observer.remote_address.clone(),
+        client: String::new(),
+        role: "observer".to_owned(),
+        is_self: observer.sid == quorum.my_id,
+    });
+    voters.chain(observers).collect()
+}
+
+/// Returns the connections of this member, or only those from one address.
+fn connections(all: &[ConnectionView], only_from: Option<IpAddr>) -> Vec<Connection> {
+    let mut shown: Vec<_> = all.iter().collect();
+    shown.retain(|view| only_from.is_none_or(|own| own == view.address.ip().to_canonical()));
+    // If there are too many, those with the most requests.
+    if shown.len() > MOST_CONNECTIONS {
+        shown.sort_by_key(|view| Reverse(view.received));
+    }
+    let connection = |view: &ConnectionView| {
+        let session = view.session.as_ref();
+        Connection {
+            address: view.address.to_string(),
+            queued: view.queued,
+            received: view.received,
+            sent: view.sent,
+            session: session.map_or("none".to_owned(), |session| session.id.to_string()),
+            last_operation: session.map_or("NA", |session| session.last_operation).to_owned(),
+            timeout_ms: session.map_or(0, |session| session.timeout_ms),
+            average_ms: session.map_or(0, |session| session.average_latency_ms),
+            max_ms: session.map_or(0, |session| session.max_latency_ms),
+        }
+    };
+    shown.into_iter().take(MOST_CONNECTIONS).map(connection).collect()
+}
+
+fn latencies(summary: &SummaryReading) -> Latencies {
+    let [p50_ms, p95_ms, p99_ms, p999_ms] =
+        summary.percentiles.map_or([None; 4], |all| all.map(Some));
+    Latencies {
+        count: summary.count,
+        sum_ms: summary.sum,
+        max_ms: summary.max,
+        p50_ms,
+        p95_ms,
+        p99_ms,
+        p999_ms,
+    }
+}
+
+/// Returns the first components of paths by the number of their requests.
+fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> {
+    let mut names: BTreeMap<&str, Namespace> = BTreeMap::new();
+    for (name, summary) in reading.summary_set(SummarySet::ReadPerNamespace) {
+        let row = names.entry(name).or_default();
+        (row.reads, row.read_bytes) = (summary.count, summary.sum);
+    }
+    for (name, summary) in reading.summary_set(SummarySet::WritePerNamespace) {
+        let row = names.entry(name).or_default();
+        (row.writes, row.write_bytes) = (summary.count, summary.sum);
+    }
+    let mut sorted: Vec<_> = names.into_iter().collect();
+    sorted.sort_by_key(|(_, row)| Reverse(row.reads + row.writes));
+    let rows = sorted.into_iter().map(|(name, row)| Namespace { path: format!("/{name}"), ..row });
+    rows.filter(|row| may_see(&row.path)).take(MOST_NAMESPACES).collect()
+}
+
+pub fn watches(attached: &Attached, ids: &[Identity]) -> Watches {
+    // Some of them may be hidden from this caller.
+    let (paths, counts) = attached.views.most_watched(5 * MOST_WATCHED_PATHS);
+    let visible = counts.into_iter().filter(|(path, _)| guard::may_see(attached, ids, path));
+    let rows =
+        visible.take(MOST_WATCHED_PATHS).map(|(path, watchers)| WatchedPath { path, watchers });
+    Watches { paths, watches: rows.collect() }
+}
