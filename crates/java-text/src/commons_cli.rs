@@ -172,7 +172,7 @@ pub enum ParseError {
     #[error("Unrecognized option: {0}")]
     Unrecognized(String),
     /// This abbreviation fits these long names.
-    #[error("Ambiguous option: '{0}' (could be: '{names}')", names = .1.join("', '"))]
+    #[error("Ambiguous option: '{0}'  (could be: '{names}')", names = .1.join("', '"))]
     Ambiguous(String, Vec<&'static str>),
     /// This option lacks its value.
     #[error("Missing argument for option: {0}")]
