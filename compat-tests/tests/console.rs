@@ -81,7 +81,14 @@ fn the_console_works_in_a_browser() {
         &request::set_acl("/users", &[acl(31, "digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=")], -1),
     );
     client.ask("a", &request::create("/config", "name=orders\nworkers=4\n"));
-    client.ask("a", &request::set_data("/config", Some(b"name=orders\nworkers=<img src=x>\n"), -1));
+    client.ask(
+        "a",
+        &request::set_data(
+            "/config",
+            Some("name=orders\nworkers=<img src=x>\u{202e}abc\n".as_bytes()),
+            -1,
+        ),
+    );
     client.ask("a", &request::delete("/config", -1));
     assert!(!client.is_lost());
     let done = AtomicBool::new(false);
@@ -92,7 +99,7 @@ fn the_console_works_in_a_browser() {
             load.connect("load");
             load.ask("load", &request::auth("digest", b"<img src=x>:password"));
             load.ask("load", &request::create("/lock", ""));
-            load.ask("load", &request::create_flags("/lock/<b>-", 3));
+            load.ask("load", &request::create_flags("/lock/<b>-lock-", 3));
             load.ask("load", &request::read(op::DATA, "/load", true));
             while !done.load(Ordering::Relaxed) {
                 load.ask("load", &request::create("/load/x", "data"));

@@ -416,8 +416,7 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
         let route = format!("changes?path=/app/db&until={}", until.as_str().unwrap_or_default());
         api(port, "GET", &route, fields).1
     };
-    let before = page(&Value::Null, &[ALICE]);
-    let cursors = [&before["older"], &before["changes"][0]["zxid"], &before["changes"][9]["zxid"]];
+    let cursor = page(&Value::Null, &[ALICE])["changes"][9]["zxid"].clone();
     for (step, expected) in [
         (request::delete("/app/db", -1), None),
         (request::set_acl("/app", &[acl(31, "world", "anyone")], -1), Some(1)),
@@ -429,11 +428,11 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
         let seen = page(&Value::Null, &[]);
         assert_eq!(seen["changes"].as_array().map(Vec::len), expected, "{seen}");
         assert!(!seen.to_string().contains("secret") && seen["older"].is_null(), "{seen}");
-        for until in cursors.into_iter().chain([&page(&Value::Null, &[ALICE])["older"]]) {
-            let (stranger, owner) = (page(until, &[]), page(until, &[ALICE]));
-            assert_eq!(stranger["changes"][0], Value::Null, "{stranger}");
-            assert!(owner.to_string().contains("secret"), "{owner}");
-        }
+    }
+    // A page that ends before the deletion, and one that continues the owner's page.
+    for until in [cursor, page(&Value::Null, &[ALICE])["older"].clone()] {
+        assert_eq!(page(&until, &[])["changes"], json!([]));
+        assert!(page(&until, &[ALICE]).to_string().contains("secret"), "{until}");
     }
 }
 

@@ -155,7 +155,7 @@ async function alone([base]) {
   await page.click('#owners a[href^="#/tree/"]');
   await has('#owner', 'Ephemeral, owned by session 0x');
   await page.click('#owner a');
-  await has('#ephemerals', '/lock/<b>-0000000000');
+  await has('#ephemerals', '/lock/<b>-lock-0000000000');
   await has('#own-watches', '/load');
   await has('#figures', 'digest:<img src=x>');
   await picture('client');
@@ -165,7 +165,7 @@ async function alone([base]) {
   await open(base, '#/tree/config?tab=history');
   await has('#changes li:nth-child(1)', 'Deleted');
   await has('#changes li:nth-child(2) del', 'workers=4');
-  await has('#changes li:nth-child(2) ins', 'workers=<img src=x>');
+  await has('#changes li:nth-child(2) ins', 'workers=<img src=x>\\u202eabc');
   assert.strictEqual(await page.$$eval('main img, main b', found => found.length), 0);
   await picture('history');
 
