@@ -79,12 +79,6 @@ impl Request {
     pub fn parameters<Q: Query>(&self) -> Q {
         Q::from_pairs(&self.query)
     }
-
-    /// Returns the first value of this key in the query.
-    #[must_use]
-    pub fn parameter(&self, key: &str) -> Option<&str> {
-        self.query.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str())
-    }
 }
 
 /// The body of an answer.
