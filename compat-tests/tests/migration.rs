@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::subject::Subject::{self, Oxkeeper};
 use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, TemporaryDirectory, workspace};
 use oxkeeper_compat_tests::tools::{Outcome, run_ours};
 
-const PREFLIGHT: &str = r#"(set -a; . "$NEW/bin/zkEnv.sh"; oxkeeper preflight "$ZOOCFG")"#;
+const PREFLIGHT: &str = r#""$NEW/bin/zkServer.sh" preflight --members"#;
 
 fn try_an_observer(site: &Site) {
     let directory = TemporaryDirectory::new();
@@ -148,7 +148,7 @@ fn logs_without_a_snapshot_need_a_setting() {
     let mut server =
         Server::spawn_in(Oxkeeper, &options.line("dataLogDir", "logs"), &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(3));
-    assert_outcome(preflight(&server), 3, "Snapshot directory has log files");
+    assert_outcome(preflight(&server), 3, "holds transaction logs");
 }
 
 #[test]

@@ -12,10 +12,11 @@ use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
 use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
+use oxkeeper_proto::Zxid;
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
 use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
-use oxkeeper_store::store::{INITIALIZE, check_places};
+use oxkeeper_store::store::INITIALIZE;
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use std::fs;
 use std::path::Path;
@@ -129,13 +130,15 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     for name in ["logback.xml", "log4j.properties"] {
         let file = file.with_file_name(name);
-        let appenders = fs::read(&file)
+        let mut appenders = fs::read(&file)
             .map(|text| own_appenders(&String::from_utf8_lossy(&text)))
             .unwrap_or_default();
+        // zkServer.sh passes this one on.
+        appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
         if !appenders.is_empty() {
             report.odd(&format!(
                 "{} sends the log to {}, but is not read here: with \
-                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to zookeeper.log in ZOO_LOG_DIR",
+                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to a rolling file in ZOO_LOG_DIR",
                 file.display(),
                 appenders.join(", ")
             ));
@@ -181,7 +184,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
     }
     if let Some(places) = usable {
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
-        check_layout(&mut report, places, trusts_logs);
+        check_first_snapshot(&mut report, places, trusts_logs);
         check_files(&mut report, places)?;
         if let Some(warning) = keeper::warning(places) {
             report.odd(&warning);
@@ -303,12 +306,8 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
     report.bad(EXIT_UNEXPECTED_ERROR, &text);
 }
 
-/// Checks that snapshots and logs are where a start expects them. `trusts_logs` is
-/// `snapshot.trust.empty`.
-fn check_layout(report: &mut Report, places: &Directories, trusts_logs: bool) {
-    if let Err(error) = check_places(&RealDisk::shared(), places) {
-        return report.bad(code_of(EXIT_UNABLE_TO_ACCESS_DATADIR), &error.to_string());
-    }
+/// Checks that transaction logs have a snapshot. `trusts_logs` is `snapshot.trust.empty`.
+fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: bool) {
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
     let has_logs = list(&places.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
     let has_snapshots =
@@ -324,12 +323,18 @@ fn check_layout(report: &mut Report, places: &Directories, trusts_logs: bool) {
 }
 
 fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure> {
-    check_snapshots(report, places)?;
+    let base = check_snapshots(report, places)?;
     let logs = places.logs();
-    for entry in RealDisk.list(&logs).unwrap_or_default() {
+    let entries = RealDisk.list(&logs).unwrap_or_default();
+    let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
+    let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
+    for entry in entries {
         if names::is_plain_log(&entry.name) {
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
+                (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
+                    report.odd(&format!("{}: {problem}; a start does not need it", entry.name))
+                }
                 (Some(problem), _) => {
                     report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
                 }
@@ -343,8 +348,8 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
     Ok(())
 }
 
-/// Checks the newest complete snapshot, which a start would load.
-fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Failure> {
+/// Checks the newest complete snapshot, which a start would load, and returns its zxid.
+fn check_snapshots(report: &mut Report, places: &Directories) -> Result<Option<Zxid>, Failure> {
     let directory = places.snapshots();
     let mut found: Vec<_> = RealDisk
         .list(&directory)
@@ -355,7 +360,7 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Fail
         .collect();
     found.sort();
     let count = found.len();
-    for (_, name) in found.into_iter().rev() {
+    for (zxid, name) in found.into_iter().rev() {
         let verdict = snapshot::verify(&directory.join(&name))?;
         match verdict.problem {
             Some(problem) => report.odd(&format!("{name} cannot be used: {problem}")),
@@ -364,14 +369,14 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<(), Fail
                     "{name}: {} nodes, {} sessions",
                     verdict.nodes, verdict.sessions
                 ));
-                return Ok(());
+                return Ok(Some(zxid));
             }
         }
     }
     if count > 0 {
         report.bad(EXIT_UNEXPECTED_ERROR, "no snapshot can be used: restore one from a backup");
     }
-    Ok(())
+    Ok(None)
 }
 
 #[cfg(test)]
