@@ -13,6 +13,7 @@ mod wire;
 pub use wire::Body;
 
 use crate::seldom::Seldom;
+use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorSupply;
 use pause::Busy;
 use places::{Place, Places, Urgency};
@@ -73,10 +74,10 @@ impl Request {
         self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Returns the first value of this key in the query.
+    /// Returns the parameters of the query.
     #[must_use]
-    pub fn parameter(&self, key: &str) -> Option<&str> {
-        self.query.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str())
+    pub fn parameters<Q: Query>(&self) -> Q {
+        Q::from_pairs(&self.query)
     }
 }
 
