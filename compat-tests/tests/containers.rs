@@ -491,10 +491,12 @@ fn variables_protect_a_container() {
         (format!("localhost:{}", container.plain), format!("localhost:{}", container.secured));
     container.serving(|status| {
         assert!(status.contains("Client SSL: false"), "{status}");
-        // The script knows the client's login, the program does not.
-        let text = container.text(&["zkCli.sh", "-server", &plain, "whoami"]);
-        assert!(text.contains("sasl: bob"), "{text}");
-        let text = container.text(&["oxkeeper", "cli", "-server", &plain, "ls", "/"]);
+        for cli in [&["zkCli.sh"][..], &["oxkeeper", "cli"]] {
+            let text = container.text(&[cli, &["-server", &plain, "whoami"]].concat());
+            assert!(text.contains("sasl: bob"), "{text}");
+        }
+        let anonymous = "-Dzookeeper.sasl.client=false";
+        let text = container.text(&["oxkeeper", "cli", anonymous, "-server", &plain, "ls", "/"]);
         assert!(text.contains("client failed to authenticate"), "{text}");
         let trust = format!("-Dzookeeper.ssl.trustStore.location={}", container.path("ca.pem"));
         let own = format!("-Dzookeeper.ssl.keyStore.location={}", container.path("client.pem"));
