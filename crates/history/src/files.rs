@@ -11,7 +11,7 @@ use oxkeeper_store::standing::Record;
 use oxkeeper_store::{DiskRef, RealDisk, names};
 use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
 
 /// [`Budget::proceed`] is asked after this many bytes.
@@ -152,6 +152,13 @@ impl<'a> History<'a> {
     /// Returns whether there is any log.
     pub fn has_logs(&self) -> bool {
         !self.logs.is_empty()
+    }
+
+    /// Returns the range of the log that would have a zxid. The ranges of all logs cover all zxids.
+    pub fn log_range(&self, zxid: Zxid) -> RangeInclusive<Zxid> {
+        let next = self.logs.partition_point(|log| log.zxid <= zxid).max(1);
+        let first = if next > 1 { self.logs[next - 1].zxid } else { Zxid::ZERO };
+        first..=Zxid(self.logs.get(next).map_or(i64::MAX, |log| log.zxid.0 - 1))
     }
 
     /// Returns the highest zxid in the name of a file.

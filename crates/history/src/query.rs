@@ -41,29 +41,39 @@ pub enum Detail {
     Differences,
 }
 
-/// A znode, alone or with all below it.
+/// A znode: alone, with all below it, or with its ancestors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     root: String,
     has_descendants: bool,
+    has_ancestors: bool,
 }
 
 impl Scope {
     /// Returns the scope of one znode.
     pub fn node(path: &str) -> Self {
-        Self { root: path.to_owned(), has_descendants: false }
+        Self { root: path.to_owned(), has_descendants: false, has_ancestors: false }
     }
 
     /// Returns the scope of a znode and all below it.
     pub fn subtree(path: &str) -> Self {
-        Self { root: path.to_owned(), has_descendants: true }
+        Self { has_descendants: true, ..Self::node(path) }
+    }
+
+    /// Returns the scope of a znode and its ancestors, except `/`.
+    pub fn with_ancestors(path: &str) -> Self {
+        Self { has_ancestors: true, ..Self::node(path) }
     }
 
     /// Valid paths have the same bytes in Java's encoding and in UTF-8.
     #[inline]
     pub(crate) fn contains(&self, path: &[u8]) -> bool {
         match path.strip_prefix(self.root.as_bytes()) {
-            None => false,
+            None => {
+                self.has_ancestors
+                    && !path.is_empty()
+                    && matches!(self.root.as_bytes().strip_prefix(path), Some([b'/', ..]))
+            }
             Some([]) => true,
             Some([next, ..]) => self.has_descendants && (*next == b'/' || self.root.len() == 1),
         }

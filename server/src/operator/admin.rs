@@ -88,7 +88,7 @@ pub struct Attached {
     on_call: Arc<OnCall>,
     /// For searches in the logs.
     searches: Gate,
-    bookmarks: console::Bookmarks,
+    barriers: console::Barriers,
     tasks: Tasks,
     snapshots: SnapshotRequests,
     restore: Arc<RestoreRequest>,
@@ -691,7 +691,7 @@ impl Attached {
             largest: Default::default(),
             on_call,
             searches: Gate::of_elapsed_time(),
-            bookmarks: Default::default(),
+            barriers: Default::default(),
             tasks,
             snapshots,
             restore,

@@ -4,10 +4,11 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::health_notes::Resources;
 use crate::dispatch::services::Services;
-use oxkeeper_auth::Identity;
+use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::resources::{self, Disk, Share};
 use oxkeeper_monitor::health::{Limit, Usage};
+use oxkeeper_proto::acl::AclEntry;
 use oxkeeper_proto::{OpCode, perms};
 use oxkeeper_replica::front::LongFrame;
 use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure, Tree};
@@ -50,10 +51,21 @@ impl Audience<'_> {
     }
 }
 
-/// Returns whether these identities may read the znode at a path and each one above it, as far as
-/// they exist.
+/// Returns whether these identities may read the znode at a path and each one above it. Only the
+/// znode itself may be missing: a missing parent may have been deleted with an ACL that hid the name.
 pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
-    tree.nodes_along(path).all(|node| services.schemes.permits(node.acl(), perms::READ, ids))
+    let schemes = &services.schemes;
+    let readable = tree.nodes_along(path).try_fold(0, |count, node| {
+        schemes.permits(node.acl(), perms::READ, ids).then_some(count + 1)
+    });
+    readable
+        .is_some_and(|count| count >= path.matches('/').count() || passes_every_acl(schemes, ids))
+}
+
+/// Returns whether no ACL can deny these identities anything, as for the super user.
+pub fn passes_every_acl(schemes: &Schemes, ids: &[Identity]) -> bool {
+    let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];
+    schemes.permits(&nobody, perms::READ, ids)
 }
 
 /// Looks at disks, descriptors and memory until the server stops and this thread is unparked. It

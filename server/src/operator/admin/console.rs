@@ -5,20 +5,20 @@
 //! | `overview` | `overview`, `watches` |
 //! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: the clients of all members |
 //! | `changes` | `changes`: the history of a znode |
-//! | `incarnations` | which ACL protects the history of a deleted znode |
+//! | `barrier` | how far back a caller may see the history of a path |
 //! | `history` | `history`: the last hour |
 //! | `znode` | `node`: a znode with a page of its children, and changes if the configuration allows them |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
+mod barrier;
 mod changes;
 mod history;
-mod incarnations;
 mod largest;
 mod overview;
 mod znode;
 
+pub use barrier::Barriers;
 pub use history::History;
-pub use incarnations::Bookmarks;
 pub use largest::Largest;
 
 use crate::operator::admin::{Attached, answer, guard, one_line, refuse};

@@ -168,10 +168,15 @@ fn has_on_root(
     if permissions.iter().copied().all(has) { Ok(()) } else { Err(NOT_PERMITTED) }
 }
 
-/// Returns whether the caller may read the znode at a path and each one above it, as far as they
-/// exist. Lists leave out other paths, whose names the caller could not have found.
+/// Returns whether the caller [could have found](may_find) a path. Lists leave out other paths.
 pub fn may_see(attached: &Attached, ids: &[Identity], path: &str) -> bool {
     may_find(&attached.services, &attached.dispatcher.tree(), ids, path)
+}
+
+/// Like [`may_see`], but the znode must exist, since the ACL of a deleted one is unknown.
+pub fn may_see_existing(attached: &Attached, ids: &[Identity], path: &str) -> bool {
+    let tree = attached.dispatcher.tree();
+    tree.get(path).is_some() && may_find(&attached.services, &tree, ids, path)
 }
 
 /// What a request would do.

@@ -1,12 +1,13 @@
 //! The history of a znode in the console, searched in this member's logs and snapshots.
 //!
 //! The caller needs READ on the znode as it is today, or on the nearest one above it if it is gone.
-//! The changes of a deleted znode also need READ by the last ACL that it had, and an old value needs
-//! READ by the ACL of its time. Who made a change needs ADMIN by all of these.
+//! The changes of deleted znodes end at a [`Barrier`], and an old value needs READ by the ACL of its
+//! time. Who made a change needs ADMIN by all of these.
 
-use super::incarnations::{Incarnation, Incarnations, is_deletion};
+use super::barrier::{Barrier, Subject, end_of, is_deletion};
 use super::znode::letters;
 use crate::operator::admin::Attached;
+use crate::operator::limits::passes_every_acl;
 use crate::operator::on_call::{Refusal, shortened};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,6 +21,7 @@ use oxkeeper_history::{
 };
 use oxkeeper_proto::acl::AclEntry;
 use oxkeeper_proto::{AclList, SessionId, Zxid, path, perms};
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// Changes on a page.
@@ -54,9 +56,9 @@ pub fn answer(
                         `oxkeeper history` reads its files.";
             return Err(Refusal(503, text.to_owned()));
         }
-        let (reader, czxid, last) = Reader::of_today(attached, ids, path)?;
-        let deadline = Instant::now() + SEARCH_TIME;
-        let proceed = || Instant::now() < deadline && !services.is_stopping();
+        let reader = Reader::of_today(attached, ids, path)?;
+        let deadline = Cell::new(Instant::now() + SEARCH_TIME);
+        let proceed = || Instant::now() < deadline.get() && !services.is_stopping();
         let source = Source::new(services.config.snap_dir(), services.config.log_dir());
         let largest = services.config.jute_max_buffer_bytes as usize;
         let budget =
@@ -64,63 +66,45 @@ pub fn answer(
         let failed = |error: Error| reader.explain(&error);
         let history = History::open(&source, budget).map_err(failed)?;
         let beginning = history.beginning().map_err(failed)?;
+        // The end of the log may not be committed.
+        let until = until.map_or(reader.last, |until| until.min(reader.last));
         let query = Query {
             scope: Scope::node(path),
             session: None,
             since: None,
-            // The end of the log may not be committed.
-            until: Some(Bound::Zxid(last)),
+            until: Some(Bound::Zxid(until)),
             detail: Detail::Differences,
             with_clients: reader.is_admin,
         };
-        let until = until.map_or(last, |until| until.min(last));
-        let mut incarnations = Incarnations::new(czxid, until);
-        attached.bookmarks.restore(path, until, &mut incarnations);
-        // Whoever is admitted by an unknown ACL is admitted by all.
-        let mut looks_ahead = until < last && !reader.permits(None, perms::READ);
-        let (mut changes, mut older) = (Vec::new(), Some(until));
-        // A page that ended with hidden changes would reveal their number and zxids in `older`.
-        while let Some(from) = older {
-            let part = Query { until: Some(Bound::Zxid(from)), ..query.clone() };
-            let page = match history.latest(&part, PAGE - changes.len()) {
-                Err(Error::Stopped | Error::TooLarge) if from < until => break,
-                page => page.map_err(failed)?,
-            };
-            let (compares_until, mut has_hidden) = (Instant::now() + COMPARING_TIME, false);
-            for entry in &page.entries {
-                match entry {
-                    Entry::Event(event) => {
-                        if std::mem::take(&mut looks_ahead) && !is_deletion(event) {
-                            incarnations
-                                .look_ahead(&history, &query, event.zxid)
-                                .map_err(failed)?;
-                        }
-                        let compares = Instant::now() < compares_until;
-                        let change = reader.change(event, &incarnations.of(event), compares);
-                        has_hidden |= change.is_none();
-                        changes.extend(change.map(Box::new).map(ChangeOrGap::Change));
-                    }
-                    Entry::Gap(gap) => {
-                        incarnations.pass_gap();
-                        changes.push(ChangeOrGap::Gap { gap: gap.to_string() });
-                    }
-                    Entry::Note(_) => {}
+        let page = history.latest(&query, PAGE).map_err(failed)?;
+        let (live, past) = page.entries.split_at(reader.count_unrestricted(&page.entries));
+        let past_older = page.older.filter(|older| !reader.is_unrestricted(*older));
+        let (mut barrier, mut older) = (reader.barrier, page.older);
+        let oldest = past.iter().filter_map(zxid_of).chain(past_older).min();
+        let since = oldest.map(|oldest| oldest.max(barrier.all.next()));
+        let mut is_postponed = false;
+        if let Some(since) = since.filter(|since| *since <= reader.horizon) {
+            deadline.set(Instant::now() + SEARCH_TIME);
+            let subject = Subject { path: path.to_owned(), ids: ids.to_vec(), beginning };
+            let permits = |acl: Option<&AclList>, permission| reader.permits(acl, permission);
+            match attached.barriers.find(&history, subject, since..=reader.horizon, &permits) {
+                Err(Error::Stopped | Error::TooLarge) if reader.is_unrestricted(until) => {
+                    is_postponed = true;
                 }
-            }
-            older = page.older;
-            let is_one_zxid = |last: &Event| matches!(page.entries.first(), Some(Entry::Event(first)) if first.zxid == last.zxid);
-            // A page may have only the end of a large multi, whose rest could replace the znode.
-            if matches!(page.entries.last(), Some(Entry::Event(event)) if event.is_in_multi && is_one_zxid(event))
-            {
-                incarnations.pass_gap();
-            }
-            if !has_hidden || changes.len() >= PAGE || !proceed() {
-                break;
+                found => barrier = barrier.and(found.map_err(failed)?),
             }
         }
-        if let Some(older) = older {
-            attached.bookmarks.save(path, older, &incarnations);
+        if is_postponed {
+            // Today's znode needs no barrier. The next page continues the search.
+            (barrier.all, older) = (reader.horizon, Some(Zxid(reader.horizon.0 - 1)));
+        } else if past_older
+            .is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at))
+        {
+            older = None;
         }
+        let compares_until = Instant::now() + COMPARING_TIME;
+        let mut changes = reader.changes(live, Barrier::default(), compares_until);
+        changes.extend(reader.changes(past, barrier, compares_until));
         Ok(Changes {
             path: path.to_owned(),
             changes,
@@ -130,6 +114,14 @@ pub fn answer(
         })
     };
     attached.searches.pass(|| services.is_stopping(), search)
+}
+
+fn zxid_of(entry: &Entry) -> Option<Zxid> {
+    match entry {
+        Entry::Event(event) => Some(event.zxid),
+        Entry::Gap(gap) => Some(end_of(gap)),
+        Entry::Note(_) => None,
+    }
 }
 
 fn parse_zxid(text: &str) -> Result<Zxid, Refusal> {
@@ -143,40 +135,102 @@ struct Reader<'a> {
     ids: &'a [Identity],
     /// Whether it has ADMIN today.
     is_admin: bool,
+    passes_every_acl: bool,
+    /// The last zxid to which today's ACLs apply.
+    last: Zxid,
+    /// The zxid that created the znode, if it exists.
+    czxid: Option<Zxid>,
+    /// Neither the path nor an ancestor was deleted after this transaction.
+    horizon: Zxid,
+    /// What the ACLs of today's ancestors hide.
+    barrier: Barrier,
 }
 
 impl<'a> Reader<'a> {
-    /// Checks today's ACL. Also returns the zxid that created the znode, if it exists, and the
-    /// last zxid to which that ACL applies.
-    fn of_today(
-        attached: &'a Attached,
-        ids: &'a [Identity],
-        path: &str,
-    ) -> Result<(Self, Option<Zxid>, Zxid), Refusal> {
+    /// Checks today's ACLs.
+    fn of_today(attached: &'a Attached, ids: &'a [Identity], path: &str) -> Result<Self, Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
-        let downwards = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]).chain([path]);
-        let nearest = downwards.map_while(|path| tree.get(path)).last();
-        let (acl, last) = (nearest.map(|node| node.acl().clone()), tree.last_zxid());
-        let czxid = tree.get(path).map(|node| Zxid(node.stat().czxid));
+        let nodes: Vec<_> =
+            tree.nodes_along(path).map(|node| (node.acl().clone(), node.stat())).collect();
+        let (czxid, last) = (tree.get(path).map(|node| Zxid(node.stat().czxid)), tree.last_zxid());
         drop(tree);
-        let permits = |perm| acl.as_ref().is_some_and(|acl| schemes.permits(acl, perm, ids));
-        if !permits(perms::READ) {
+        let nearest = nodes.last().filter(|(acl, _)| schemes.permits(acl, perms::READ, ids));
+        let Some((acl, stat)) = nearest else {
             let text = "Today's ACL does not let you read this znode, or the one above it.";
             return Err(Refusal(403, text.to_owned()));
-        }
-        Ok((Self { schemes, ids, is_admin: permits(perms::ADMIN) }, czxid, last))
+        };
+        // An ancestor guarded the path until its child was created, which must not widen access.
+        let denied_until = |permission| {
+            let pair = nodes.windows(2).rfind(|pair| !schemes.permits(&pair[0].0, permission, ids));
+            pair.map_or(Zxid::ZERO, |pair| Zxid(pair[1].1.czxid))
+        };
+        let (all, authors) = (denied_until(perms::READ), denied_until(perms::ADMIN));
+        Ok(Self {
+            schemes,
+            ids,
+            is_admin: schemes.permits(acl, perms::ADMIN, ids),
+            passes_every_acl: passes_every_acl(schemes, ids),
+            last,
+            czxid,
+            horizon: czxid.unwrap_or(Zxid(stat.pzxid)),
+            barrier: Barrier { all, authors, ..Barrier::default() },
+        })
     }
 
     /// Checks an old ACL. An unknown one admits only those whom every ACL admits.
     fn permits(&self, acl: Option<&AclList>, permission: i32) -> bool {
-        let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];
-        self.schemes.permits(acl.map_or(&nobody[..], |acl| acl), permission, self.ids)
+        acl.map_or(self.passes_every_acl, |acl| self.schemes.permits(acl, permission, self.ids))
+    }
+
+    /// Returns whether the state after a transaction needs no barrier.
+    fn is_unrestricted(&self, zxid: Zxid) -> bool {
+        self.passes_every_acl || self.czxid.is_some_and(|czxid| zxid >= czxid)
+    }
+
+    /// Returns how many of the newest entries need no barrier.
+    fn count_unrestricted(&self, entries: &[Entry]) -> usize {
+        // The multi that created today's znode may have deleted an earlier one.
+        let is_past = |entry: &Entry| {
+            zxid_of(entry).is_some_and(|zxid| !self.is_unrestricted(zxid))
+                || (!self.passes_every_acl
+                    && matches!(entry, Entry::Event(event) if is_deletion(event)))
+        };
+        entries.iter().position(is_past).unwrap_or(entries.len())
+    }
+
+    /// Returns the entries, which are sorted newest first, down to a barrier.
+    fn changes(
+        &self,
+        entries: &[Entry],
+        barrier: Barrier,
+        compares_until: Instant,
+    ) -> Vec<ChangeOrGap> {
+        let mut changes = Vec::new();
+        for entry in entries {
+            match entry {
+                Entry::Event(event) => {
+                    let is_visible = event.zxid > barrier.zxid();
+                    if is_visible || (is_deletion(event) && barrier.shows_deletion_at(event.zxid)) {
+                        let change = self.change(event, barrier, Instant::now() < compares_until);
+                        changes.push(ChangeOrGap::Change(Box::new(change)));
+                        if !is_visible {
+                            break;
+                        }
+                    }
+                }
+                Entry::Gap(gap) if end_of(gap) >= barrier.zxid() => {
+                    changes.push(ChangeOrGap::Gap { gap: gap.to_string() });
+                }
+                Entry::Gap(_) | Entry::Note(_) => {}
+            }
+        }
+        changes
     }
 
     fn explain(&self, error: &Error) -> Refusal {
         let cause = match error {
             Error::Stopped | Error::TooLarge => {
-                "The search has reached its limit of time or memory.".to_owned()
+                "The search has reached its limit of time or memory. Another attempt may get further.".to_owned()
             }
             _ => format!("The logs cannot be searched: {error}."),
         };
@@ -184,24 +238,17 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns what the caller may know of an event.
-    fn change(&self, event: &Event, of: &Incarnation, compares: bool) -> Option<Change> {
-        let permitted_last = |permission| match of {
-            Incarnation::Live => true,
-            Incarnation::Deleted(acl) => self.permits(acl.as_ref(), permission),
-        };
-        let may_read = permitted_last(perms::READ);
-        // That a znode was deleted is no secret to those who may list its parent.
-        if !may_read && !is_deletion(event) {
-            return None;
-        }
+    fn change(&self, event: &Event, barrier: Barrier, compares: bool) -> Change {
+        let may_read = event.zxid > barrier.zxid();
         let action = if may_read { &event.action } else { &Action::Delete };
         let sides = [event.before.as_ref(), event.after.as_ref()];
-        let [before, after] =
-            sides.map(|side| side.filter(|side| self.permits(side.acl.as_ref(), perms::READ)));
+        let [before, after] = sides.map(|side| {
+            side.filter(|side| may_read && self.permits(side.acl.as_ref(), perms::READ))
+        });
         let mut known = sides.into_iter().flatten().peekable();
         let sees_author = self.is_admin
             && may_read
-            && permitted_last(perms::ADMIN)
+            && event.zxid > barrier.authors
             && known.peek().is_some()
             && known.all(|side| self.permits(side.acl.as_ref(), perms::ADMIN));
         let client = event.client.as_ref().filter(|_| sees_author);
@@ -216,7 +263,7 @@ impl<'a> Reader<'a> {
         let acl = |side: Option<&Version>| Some(acl_texts(side.filter(|_| is_acl)?.acl.as_ref()?));
         let bytes = before.zip(after).filter(|_| compares && !is_acl);
         let lines = bytes.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
-        Some(Change {
+        Change {
             zxid: event.zxid.to_string(),
             time_ms: event.time_ms,
             operation: action.name(),
@@ -234,7 +281,7 @@ impl<'a> Reader<'a> {
             acl_before: acl(before),
             acl_after: acl(after),
             difference: lines.as_deref().map(line_texts),
-        })
+        }
     }
 }
 

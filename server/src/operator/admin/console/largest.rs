@@ -41,7 +41,7 @@ pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
     }
     let found = found.as_ref().expect("made above");
     let visible = |list: &[(usize, String)]| {
-        let visible = list.iter().filter(|(_, path)| guard::may_see(attached, ids, path));
+        let visible = list.iter().filter(|(_, path)| guard::may_see_existing(attached, ids, path));
         visible.map(|(size, path)| api::LargeNode { path: path.clone(), size: *size }).collect()
     };
     api::Largest {

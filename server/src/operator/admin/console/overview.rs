@@ -1,6 +1,7 @@
 //! The figures of this server for the console's overview, and its most watched paths.
 
 use crate::operator::admin::{Attached, guard};
+use crate::operator::limits::passes_every_acl;
 use crate::operator::on_call;
 use oxkeeper_admin_api::console::{
     BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, WatchedPath, Watches,
@@ -49,7 +50,9 @@ pub fn overview(
     busy_paths.retain(|busy| guard::may_see(attached, ids, &busy.path));
     let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
     busy_paths.retain(|busy| busy.reads + busy.writes >= least);
-    let busiest = busiest(&reading, |path| guard::may_see(attached, ids, path));
+    let sees_all = passes_every_acl(&services.schemes, ids);
+    let busiest =
+        busiest(&reading, |path| sees_all || guard::may_see_existing(attached, ids, path));
     // Both sizes are those of the same directory if there is only one.
     let has_two_directories = services.config.data_dir != services.config.data_log_dir;
     attached.views.gather(needs, |view| Overview {
