@@ -437,6 +437,117 @@ fn deleting_a_znode_reveals_nothing_of_its_history() {
 }
 
 #[test]
+fn history_ends_at_the_last_deletion_that_an_acl_hides() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options.line("snapCount", "40"));
+    let mut must = |requests: &[Request]| {
+        for request in requests {
+            assert_eq!(client.ask("owner", request).expect("a reply").header.error, 0);
+        }
+    };
+    let private = [acl(31, "auth", "")];
+    let open = |path| request::create(path, "secret");
+    let closed = |path| request::create_as(op::CREATE, path, Some(b"secret"), &private, 0);
+    let secure = |path| request::set_acl(path, &private, -1);
+    let delete = |path| request::delete(path, -1);
+    let multi = |parts: &[Request]| request::multi(op::MULTI, parts);
+    let updates = |path| vec![request::set_data(path, Some(b"secret"), -1); 120];
+    let all_pages = |path: &str, fields: &[_]| {
+        let (mut changes, mut until) = (Vec::new(), json!(""));
+        while let Some(zxid) = until.as_str() {
+            let (status, page) =
+                api(port, "GET", &format!("changes?path={path}&until={zxid}"), fields);
+            assert_eq!(status, 200, "{path}: {page}");
+            let found = page["changes"].as_array().expect("changes");
+            assert!(page["older"].is_null() || found.len() == 50, "{page}");
+            changes.extend(found.clone());
+            until = page["older"].clone();
+        }
+        changes
+    };
+    // A later znode at the path, or an ancestor, was protected.
+    must(&[open("/a"), multi(&[delete("/a"), closed("/a")]), delete("/a")]);
+    must(&[open("/b"), open("/b/x"), delete("/b/x"), secure("/b"), delete("/b")]);
+    must(&[closed("/c"), closed("/c/x"), multi(&[delete("/c/x"), delete("/c")]), open("/c")]);
+    must(&[open("/d"), open("/d/x"), delete("/d/x"), secure("/d"), request::create("/d/x", "")]);
+    must(&[closed("/e")]);
+    must(&updates("/e"));
+    must(&[multi(&[delete("/e"), request::create("/e", "")])]);
+    // An open subtree, whose history spans several logs and pages.
+    must(&[open("/app"), open("/app/x")]);
+    must(&updates("/app/x"));
+    must(&[multi(&[delete("/app/x"), delete("/app")])]);
+    for (path, expected, all) in [
+        ("/a", &["delete"][..], 4),
+        ("/b/x", &[], 2),
+        ("/c/x", &[], 2),
+        ("/d/x", &["create"], 3),
+        ("/e", &["create", "delete"], 123),
+    ] {
+        assert_eq!(all_pages(path, &[ALICE]).len(), all, "{path}");
+        let seen = all_pages(path, &[]);
+        assert_eq!(seen.iter().map(|change| &change["operation"]).collect::<Vec<_>>(), expected);
+        assert!(!json!(seen).to_string().contains("secret"), "{seen:?}");
+    }
+    let seen = all_pages("/app/x", &[]);
+    assert!(seen.len() == 122 && seen.iter().all(|change| change["session"].is_string()));
+    // Later deletions count although the path was searched before: without ADMIN, then without READ.
+    let readable = [acl(31, "auth", ""), acl(1, "world", "anyone")];
+    must(&[request::create_acl("/app", &readable), delete("/app")]);
+    let seen = all_pages("/app/x", &[]);
+    assert!(seen.len() == 122 && seen.iter().all(|change| change["session"].is_null()));
+    must(&[closed("/app"), delete("/app")]);
+    assert_eq!(all_pages("/app/x", &[]).len(), 0);
+}
+
+#[test]
+fn lists_do_not_name_what_a_deleted_parent_hid() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options);
+    create_private(&mut client, "/vault");
+    create_private(&mut client, "/vault/customer");
+    client.ask("owner", &request::create("/big", "data"));
+    for path in ["/vault/customer", "/awaited"] {
+        client.ask("owner", &request::add_watch(path, 0));
+    }
+    let text = |route, fields: &[_]| api(port, "GET", route, fields).1.to_string();
+    oxkeeper_testkit::Wait::USUAL.for_ok("a busy path", || {
+        client.ask("owner", &request::read(op::DATA, "/vault/customer", false));
+        let seen = text("overview", &[ALICE]);
+        if seen.contains("customer") { Ok(()) } else { Err(seen) }
+    });
+    assert!(text("largest", &[]).contains("/big"));
+    for path in ["/vault/customer", "/vault", "/big"] {
+        client.ask("owner", &request::delete(path, -1));
+    }
+    let (watches, overview) = (text("watches", &[]), api(port, "GET", "overview", &[]).1);
+    assert!(watches.contains("/awaited") && !watches.contains("customer"), "{watches}");
+    assert!(!overview.to_string().contains("customer"), "{overview}");
+    assert!(!overview["busiest"].to_string().contains("vault"), "{overview}");
+    assert!(!text("largest", &[]).contains("/big"));
+}
+
+#[test]
+fn a_persistent_child_contends_only_with_evidence() {
+    let (options, port) = with_admin();
+    let (_server, mut client) = start(&options);
+    for (path, children, listed, ephemerals) in [
+        ("/queue", [("write-", 2), ("read-", 2)], 0, 0),
+        ("/consumed", [("write-", 2), ("consumer-", 3)], 1, 1),
+        ("/hive", [("LOCK-EXCLUSIVE-", 2), ("LOCK-SHARED-", 2)], 2, 0),
+        ("/mixed", [("write-", 2), ("read-", 3)], 2, 1),
+    ] {
+        client.ask("owner", &request::create(path, ""));
+        for (name, flags) in children {
+            client.ask("owner", &request::create_flags(&format!("{path}/{name}"), flags));
+        }
+        let (_, who) = api(port, "GET", &format!("who?path={path}"), &[]);
+        assert_eq!(who["ephemerals"].as_array().map(Vec::len), Some(listed), "{who}");
+        assert_eq!(who["ephemeral_count"], ephemerals, "{who}");
+    }
+}
+
+#[test]
 fn the_history_of_a_large_znode_shows_its_beginning() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options.property("jute.maxbuffer", "6000000"));

@@ -30,6 +30,7 @@ pub struct Who {
     pub path: String,
     /// In the order of their sequence numbers. Persistent contenders for the lock are included.
     pub ephemerals: Vec<Owner>,
+    /// Includes those that are not listed, but no [persistent](Owner::is_persistent) contender.
     pub ephemeral_count: usize,
     pub watchers: Vec<Watcher>,
     /// `None` if the command line has read the tree of a server that does not know `who`.
@@ -57,6 +58,13 @@ pub struct Owner {
     /// The server that opened the session. Only the command line adds it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_on: Option<u8>,
+}
+
+impl Owner {
+    /// Returns whether the znode is known to have no session. A hidden Stat has no age.
+    pub fn is_persistent(&self) -> bool {
+        self.session.is_none() && self.age_ms.is_some()
+    }
 }
 
 /// A watch with its client.

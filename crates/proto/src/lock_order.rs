@@ -8,6 +8,7 @@
 //! number only if the parent's counter has passed them, and only the names of known recipes get a
 //! role in the lock.
 
+use crate::SessionId;
 use crate::records::Stat;
 
 /// The number of digits that the server appends to the name of a sequential znode.
@@ -15,6 +16,9 @@ const DIGITS: usize = 10;
 /// The last words before the number in the names of known recipes.
 const EXCLUSIVE: [&str; 5] = ["lock", "latch", "write", "writ", "lock-exclusive"];
 const SHARED: [&str; 3] = ["read", "rlock", "lock-shared"];
+/// The words that only locks use. Queues also have entries named `write-`, `read-` or `n_`.
+const UNAMBIGUOUS: [&str; 7] =
+    ["lock", "latch", "rlock", "lock-exclusive", "lock-shared", "__writ", "__read"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Mode {
@@ -28,6 +32,7 @@ pub struct Ticket {
     /// The sequence number, if the server can have appended it.
     pub sequence: Option<u64>,
     mode: Option<Mode>,
+    is_unambiguous: bool,
 }
 
 impl Ticket {
@@ -41,12 +46,19 @@ impl Ticket {
         if number >= end.into() {
             return Self::default();
         }
-        Self { sequence: Some(number), mode: mode_of(stem) }
+        let is_unambiguous = has_word(stem, &UNAMBIGUOUS);
+        Self { sequence: Some(number), mode: mode_of(stem), is_unambiguous }
     }
 
     /// Returns whether the name is that of a known lock or election recipe.
     pub fn is_contender(self) -> bool {
         self.mode.is_some()
+    }
+
+    /// Returns whether the name alone proves a lock. Any other persistent child contends only
+    /// beside an ephemeral contender.
+    pub fn is_unambiguous(self) -> bool {
+        self.is_unambiguous
     }
 
     /// Returns the key by which znodes are sorted: by their sequence numbers, and those without one
@@ -62,22 +74,31 @@ fn split(name: &str) -> Option<(&str, u64)> {
     digits.bytes().all(|byte| byte.is_ascii_digit()).then_some((stem, digits.parse().ok()?))
 }
 
+/// Whole words only: ClickHouse's `block-` is no lock, and a `thread-` is no reader.
+fn ends_with(text: &str, word: &str) -> bool {
+    let parts = text.len().checked_sub(word.len()).and_then(|at| text.split_at_checked(at));
+    parts.is_some_and(|(before, end)| {
+        end.eq_ignore_ascii_case(word)
+            && (word.starts_with('_') || !before.ends_with(char::is_alphabetic))
+    })
+}
+
+fn has_word(stem: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| ends_with(stem.trim_end_matches(['-', '_']), word))
+}
+
 fn mode_of(stem: &str) -> Option<Mode> {
-    // Whole words only: ClickHouse's `block-` is no lock, and a `thread-` is no reader.
-    let ends_with = |text: &str, word: &str| {
-        let parts = text.len().checked_sub(word.len()).and_then(|at| text.split_at_checked(at));
-        parts.is_some_and(|(before, end)| {
-            end.eq_ignore_ascii_case(word) && !before.ends_with(char::is_alphabetic)
-        })
+    // ZooKeeper's own recipes: `x-SESSION-` for a lock, and `n_` for an election. The session id is
+    // decimal in Java, and has 16 hexadecimal digits in C.
+    let is_session = |rest: &str| {
+        let id = rest.trim_matches('-');
+        id.chars().all(|digit| digit.is_digit(if id.len() == 16 { 16 } else { 10 }))
     };
-    let words = stem.trim_end_matches(['-', '_']);
-    // ZooKeeper's own recipes: `x-SESSION-` for a lock, and `n_` for an election.
-    let is_session = |rest: &str| rest.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
     let is_apache = stem.strip_prefix("x-").is_some_and(is_session) || ends_with(stem, "n_");
-    if is_apache || EXCLUSIVE.iter().any(|word| ends_with(words, word)) {
+    if is_apache || has_word(stem, &EXCLUSIVE) {
         Some(Mode::Exclusive)
     } else {
-        SHARED.iter().any(|word| ends_with(words, word)).then_some(Mode::Shared)
+        has_word(stem, &SHARED).then_some(Mode::Shared)
     }
 }
 
@@ -87,16 +108,26 @@ pub struct Roles {
     has_reader: bool,
     has_writer: bool,
     has_unknown: bool,
+    /// The sequence number and owner of the first writer, unless it waits.
+    writer: Option<(Option<u64>, Option<SessionId>)>,
 }
 
 impl Roles {
     /// Returns `holder` or `waiter`, or `owner` if the names support neither.
-    pub fn next(&mut self, ticket: Ticket) -> &'static str {
+    pub fn next(&mut self, ticket: Ticket, owner: Option<SessionId>) -> &'static str {
         let Some(mode) = ticket.mode else {
             self.has_unknown = true;
             return "owner";
         };
-        let waits = self.has_writer || (self.has_reader && mode == Mode::Exclusive);
+        // Curator downgrades a lock with a reader that has the number of its own writer.
+        let place = Some((ticket.sequence, owner));
+        let waits = match mode {
+            Mode::Shared => self.has_writer && self.writer != place,
+            Mode::Exclusive => self.has_writer || self.has_reader,
+        };
+        if mode == Mode::Exclusive && !waits {
+            self.writer = place;
+        }
         self.has_reader |= mode == Mode::Shared;
         self.has_writer |= mode == Mode::Exclusive;
         match (waits, self.has_unknown) {
@@ -125,6 +156,8 @@ mod tests {
         for expected in [
             &["holder _c_ff-lock-0000000009", "waiter 00a1__lock__0000000010", "owner a"][..],
             &["holder x-72057594037927936-0000000002", "owner 0000000003"],
+            &["holder x-01a2b2853dfd000f-0000000002", "waiter x--72057594037927936-0000000003"],
+            &["owner x-face-0000000002", "owner x-01a2b2853dfd000g-0000000003"],
             &["holder z__READ__0000000001", "holder y__rlock__0000000002"],
             &["holder read-0000000001", "waiter c__WRIT__0000000002", "waiter b__READ__0000000003"],
             &["holder z__WRIT__0000000001", "waiter a__READ__0000000002"],
@@ -142,10 +175,37 @@ mod tests {
                 expected.iter().rev().filter_map(|row| row.split(' ').nth(1)).collect();
             names.sort_by_key(|name| ticket(name).rank(0));
             let mut roles = Roles::default();
-            let found: Vec<String> =
-                names.iter().map(|name| format!("{} {name}", roles.next(ticket(name)))).collect();
+            let found: Vec<String> = names
+                .iter()
+                .map(|name| format!("{} {name}", roles.next(ticket(name), None)))
+                .collect();
             assert_eq!(found, expected);
         }
+    }
+
+    #[test]
+    fn a_downgraded_lock_does_not_wait_for_itself() {
+        let (write, read) = ("a-__WRIT__0000000001", "b-__READ__0000000001");
+        for (children, expected) in [
+            ([(write, 1), (read, 1), ("c-__READ__0000000002", 1)], ["holder", "holder", "waiter"]),
+            ([(write, 1), (read, 2), ("c-__WRIT__0000000002", 1)], ["holder", "waiter", "waiter"]),
+            ([("c-__READ__0000000000", 2), (write, 1), (read, 1)], ["holder", "waiter", "waiter"]),
+        ] {
+            let mut roles = Roles::default();
+            let role = |(name, id)| roles.next(Ticket::of(name, &parent(11)), Some(SessionId(id)));
+            assert_eq!(children.map(role), expected);
+        }
+    }
+
+    #[test]
+    fn names_that_queues_use_are_ambiguous() {
+        let is_unambiguous =
+            |stem| Ticket::of(&format!("{stem}0000000001"), &parent(11)).is_unambiguous();
+        assert_eq!(
+            ["lock-", "a__lock__", "LOCK-SHARED-", "a__READ__"].map(is_unambiguous),
+            [true; 4]
+        );
+        assert_eq!(["write-", "read-", "n_", "x-", "block-"].map(is_unambiguous), [false; 5]);
     }
 
     #[test]

@@ -76,8 +76,14 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
             }
         }
     }
+    let owner = |stat: &Option<Stat>| {
+        stat.map(|stat| SessionId(stat.ephemeral_owner)).filter(|id| *id != SessionId::NONE)
+    };
+    let is_lock =
+        owned.iter().any(|(name, stat)| owner(stat).is_some() && ticket(name).is_contender());
     owned.retain(|(name, stat)| match stat {
-        Some(stat) => stat.ephemeral_owner != 0 || ticket(name).is_contender(),
+        Some(stat) if stat.ephemeral_owner != 0 => true,
+        Some(_) => ticket(name).is_unambiguous() || (is_lock && ticket(name).is_contender()),
         None => ticket(name).sequence.is_some(),
     });
     owned.sort_by_key(|(name, stat)| ticket(name).rank(stat.as_ref().map_or(0, |stat| stat.czxid)));
@@ -85,22 +91,21 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let mut roles = Roles::default();
     let row = |(name, stat): &(&str, Option<Stat>)| Owner {
-        role: if name.is_empty() { "holder" } else { roles.next(ticket(name)) }.to_owned(),
+        role: if name.is_empty() { "holder" } else { roles.next(ticket(name), owner(stat)) }
+            .to_owned(),
         path: if name.is_empty() { path.to_owned() } else { path::child(path, name) },
         sequence: ticket(name).sequence,
-        session: stat
-            .map(|stat| SessionId(stat.ephemeral_owner))
-            .filter(|id| *id != SessionId::NONE)
-            .map(Session),
+        session: owner(stat).map(Session),
         age_ms: stat.map(|stat| (now_ms - stat.ctime).max(0)),
         ..Owner::default()
     };
-    Ok(Who {
-        path: path.to_owned(),
-        ephemerals: owned.iter().map(row).collect(),
-        ephemeral_count: owned.len(),
-        ..Who::default()
-    })
+    let ephemerals: Vec<Owner> = owned.iter().map(row).collect();
+    let ephemeral_count = count_ephemerals(&ephemerals);
+    Ok(Who { path: path.to_owned(), ephemerals, ephemeral_count, ..Who::default() })
+}
+
+fn count_ephemerals(rows: &[Owner]) -> usize {
+    rows.iter().filter(|row| !row.is_persistent()).count()
 }
 
 fn lines(answer: &Who) -> Vec<String> {
@@ -132,7 +137,7 @@ fn lines(answer: &Who) -> Vec<String> {
             ephemerals.iter().map(owner),
         ),
     };
-    if let more @ 1.. = answer.ephemeral_count.saturating_sub(ephemerals.len()) {
+    if let more @ 1.. = answer.ephemeral_count.saturating_sub(count_ephemerals(ephemerals)) {
         lines.push(format!("Ephemerals behind these: {more}."));
     }
     if !watchers.is_empty() {
@@ -180,6 +185,7 @@ mod tests {
                  "identities": ["digest:a\n\u{1b}[2J"]},
                 {"role": "waiter", "path": "/app/l/b-2", "session": "0x2", "age_ms": 90_000_000,
                  "opened_on": 3},
+                {"role": "waiter", "path": "/app/l/c-3", "age_ms": 0},
             ],
             "ephemeral_count": 5,
             "watchers": [{"kind": "recursive", "path": "/", "session": "0x4", "member": 2,
@@ -190,6 +196,7 @@ mod tests {
         let expected = r"ROLE    SESSION  ADDRESS     IDENTITY                 MEMBER  AGE    ZNODE
 holder  0x1      10.0.0.7:5  digest:a\u000a\u001b[2J  1       1m01s  目-1
 waiter  0x2      -           -                        3?      1d01h  b-2
+waiter  -        -           -                        -       0s     c-3
 Ephemerals behind these: 3.
 
 WATCH      SESSION  ADDRESS  IDENTITY  MEMBER  CONNECTED  ZNODE

@@ -43,6 +43,44 @@ struct Owned {
     is_admin: bool,
 }
 
+impl Owned {
+    fn is_persistent(&self) -> bool {
+        self.owner.is_none() && self.ctime.is_some()
+    }
+}
+
+/// Collects the first znodes of a lock.
+#[derive(Default)]
+struct Candidates {
+    first: BinaryHeap<Owned>,
+    /// Persistent children that may be entries of a queue.
+    ambiguous: BinaryHeap<Owned>,
+    has_ephemeral_contender: bool,
+    ephemeral_count: usize,
+}
+
+impl Candidates {
+    fn offer(&mut self, owned: Owned) {
+        self.ephemeral_count += usize::from(!owned.is_persistent());
+        self.has_ephemeral_contender |= owned.owner.is_some() && owned.ticket.is_contender();
+        let is_ambiguous = owned.is_persistent() && !owned.ticket.is_unambiguous();
+        let heap = if is_ambiguous { &mut self.ambiguous } else { &mut self.first };
+        heap.push(owned);
+        if heap.len() > MOST_LISTED {
+            heap.pop();
+        }
+    }
+
+    fn into_sorted(mut self) -> Vec<Owned> {
+        if self.has_ephemeral_contender {
+            self.first.append(&mut self.ambiguous);
+        }
+        let mut sorted = self.first.into_sorted_vec();
+        sorted.truncate(MOST_LISTED);
+        sorted
+    }
+}
+
 /// What the tree says about a znode.
 struct Lock {
     /// In the order of their sequence numbers.
@@ -107,7 +145,7 @@ impl Caller<'_> {
     /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
     fn read_lock(&mut self, path: &str) -> Result<Lock, Refusal> {
         let (dispatcher, begun) = (&self.on_call.dispatcher, Instant::now());
-        let (mut first, mut count, mut is_admin) = (BinaryHeap::new(), 0, false);
+        let (mut candidates, mut is_admin) = (Candidates::default(), false);
         for part in 0.. {
             let tree = dispatcher.tree();
             let node = tree.get(path).ok_or(Refusal::new(404, "There is no such znode."))?;
@@ -115,13 +153,7 @@ impl Caller<'_> {
                 return Err(Refusal::new(403, "The ACL of this znode does not let you read it."));
             }
             is_admin = self.permits(&node, perms::ADMIN);
-            let mut keep = |owned| {
-                count += 1;
-                first.push(owned);
-                if first.len() > MOST_LISTED {
-                    first.pop();
-                }
-            };
+            let mut keep = |owned| candidates.offer(owned);
             if part == 0 {
                 self.owned(&node, "", Ticket::default()).into_iter().for_each(&mut keep);
             }
@@ -140,7 +172,7 @@ impl Caller<'_> {
                 return Err(Refusal::new(503, "This znode has too many children to search them."));
             }
         }
-        Ok(Lock { owned: first.into_sorted_vec(), count, is_admin })
+        Ok(Lock { count: candidates.ephemeral_count, owned: candidates.into_sorted(), is_admin })
     }
 
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
@@ -195,8 +227,12 @@ impl Caller<'_> {
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
             let shown = client.filter(|_| is_shown).map(|client| &client.item);
             Owner {
-                role: if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket) }
-                    .to_owned(),
+                role: if owned.name.is_empty() {
+                    "holder"
+                } else {
+                    roles.next(owned.ticket, session)
+                }
+                .to_owned(),
                 path: child_path(path, &owned.name),
                 sequence: owned.ticket.sequence,
                 session: session.map(Session),
