@@ -14,13 +14,17 @@ pub struct Guarded<W> {
 
 /// Returns standard output.
 pub fn standard() -> Guarded<io::Stdout> {
-    Guarded { stream: io::stdout(), is_terminal: io::stdout().is_terminal() }
+    guard_stdout(io::stdout())
+}
+
+/// Guards a stream that writes to standard output.
+pub fn guard_stdout<W>(stream: W) -> Guarded<W> {
+    Guarded { stream, is_terminal: io::stdout().is_terminal() }
 }
 
 /// Returns standard output for long texts. `flush` writes the rest.
 pub fn buffered() -> Guarded<BufWriter<io::StdoutLock<'static>>> {
-    let stream = BufWriter::with_capacity(64 << 10, io::stdout().lock());
-    Guarded { stream, is_terminal: io::stdout().is_terminal() }
+    guard_stdout(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
 }
 
 /// Returns standard error.
@@ -33,7 +37,7 @@ impl<W: Write> Write for Guarded<W> {
         if !self.is_terminal {
             return self.stream.write(bytes);
         }
-        let shown = oxkeeper_cli::harmless(&String::from_utf8_lossy(bytes));
+        let shown = oxkeeper_cli::for_terminal(&String::from_utf8_lossy(bytes));
         self.stream.write_all(shown.as_bytes()).map(|()| bytes.len())
     }
 

@@ -25,12 +25,13 @@ pub struct Escaped<T> {
     value: T,
     notation: Notation,
     kept: &'static [char],
+    is_controls_only: bool,
 }
 
 impl<T: fmt::Display> Escaped<T> {
     /// Escapes all unsafe characters, so that the result is one line.
     pub fn new(value: T, notation: Notation) -> Self {
-        Self { value, notation, kept: &[] }
+        Self { value, notation, kept: &[], is_controls_only: false }
     }
 
     /// Leaves these characters as they are.
@@ -38,11 +39,18 @@ impl<T: fmt::Display> Escaped<T> {
     pub fn keeping(self, kept: &'static [char]) -> Self {
         Self { kept, ..self }
     }
+
+    /// If true, escapes only control characters, as the stable output in files and pipes does.
+    #[must_use]
+    pub fn controls_only(self, is_controls_only: bool) -> Self {
+        Self { is_controls_only, ..self }
+    }
 }
 
 impl<T: fmt::Display> fmt::Display for Escaped<T> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(Escaper { out, notation: self.notation, kept: self.kept }, "{}", self.value)
+        let Self { notation, kept, is_controls_only, .. } = *self;
+        write!(Escaper { out, notation, kept, is_controls_only }, "{}", self.value)
     }
 }
 
@@ -50,13 +58,16 @@ struct Escaper<'a, 'b> {
     out: &'a mut fmt::Formatter<'b>,
     notation: Notation,
     kept: &'static [char],
+    is_controls_only: bool,
 }
 
 impl fmt::Write for Escaper<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let mut written = 0;
         for (at, character) in text.char_indices() {
-            if !is_unsafe(character) || self.kept.contains(&character) {
+            let is_escaped =
+                if self.is_controls_only { character.is_control() } else { is_unsafe(character) };
+            if !is_escaped || self.kept.contains(&character) {
                 continue;
             }
             self.out.write_str(&text[written..at])?;

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod duration;
 pub mod escape;
 pub mod log_limiter;
 

@@ -2,7 +2,7 @@
 //! the user edits a line, that line is drawn again below it.
 //!
 //! Data, ACLs and names are chosen by other clients, and a terminal would obey the escape sequences
-//! in them. So a stream that leads to a terminal gets [`text::harmless`] text. Files and pipes get
+//! in them. So a stream that leads to a terminal passes [`text::for_terminal`]. Files and pipes get
 //! the bytes unchanged, as from Java's client.
 
 use crate::text;
@@ -56,7 +56,7 @@ impl Console {
     /// Returns bytes as they may go to standard output.
     fn shown<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         if self.prints_to_terminal {
-            text::harmless(&String::from_utf8_lossy(bytes)).into_bytes().into()
+            text::for_terminal(&String::from_utf8_lossy(bytes)).into_bytes().into()
         } else {
             bytes.into()
         }
@@ -87,8 +87,11 @@ impl Console {
 
     /// Prints a line on standard error.
     pub fn error(&self, text: &str) {
-        let is_escaped = self.is_json || std::io::stderr().is_terminal();
-        let text = if is_escaped { Cow::Owned(text::harmless(text)) } else { Cow::Borrowed(text) };
+        let text = match (std::io::stderr().is_terminal(), self.is_json) {
+            (true, _) => Cow::Owned(text::for_terminal(text)),
+            (false, true) => Cow::Owned(text::harmless(text)),
+            (false, false) => Cow::Borrowed(text),
+        };
         self.with(|streams| {
             ok_or_end(streams.out.flush());
             // Without standard error there is no way to report anything.

@@ -1,6 +1,7 @@
 //! What Oxkeeper servers say about their health, for people: the answer to the word `hlth`.
 
 use oxkeeper_admin_api::health as api;
+use oxkeeper_base::duration;
 use oxkeeper_base::escape::is_unsafe;
 use std::time::Duration;
 
@@ -80,7 +81,7 @@ pub fn lines<'a>(
             format!(
                 "{}, for {} ({}): {}",
                 finding.what,
-                shown(finding.age),
+                duration::coarse(finding.age.as_millis() as u64),
                 servers.join(", "),
                 finding.remedy
             ),
@@ -99,16 +100,6 @@ pub fn latencies(of_word: &str) -> String {
         Err(_) => number.to_owned(),
     };
     of_word.split('/').map(shown).collect::<Vec<_>>().join("/")
-}
-
-/// Formats a time in its largest unit: `12 s`, `4 min`, `3 h`, `2 d`.
-fn shown(age: Duration) -> String {
-    match age.as_secs() {
-        s if s < 120 => format!("{s} s"),
-        s if s < 7200 => format!("{} min", s / 60),
-        s if s < 172_800 => format!("{} h", s / 3600),
-        s => format!("{} d", s / 86_400),
-    }
 }
 
 #[cfg(test)]

@@ -104,8 +104,7 @@ impl Invocation {
     /// The timeout is no number, or the client's properties are unreadable or unsupported.
     pub fn target(&self) -> Result<Target, Failure> {
         let security = self.security()?;
-        let timeout_ms =
-            text::java_number(&self.timeout, 10).map_err(text::NumberError::uncaught)?;
+        let timeout_ms = text::java_number(&self.timeout, 10).map_err(text::uncaught)?;
         Ok(Target {
             servers: self.servers.clone(),
             timeout_ms,

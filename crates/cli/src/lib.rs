@@ -25,7 +25,7 @@ mod text;
 mod tokens;
 mod top;
 
-pub use text::{harmless, permissions};
+pub use text::{for_terminal, harmless, permissions};
 
 use console::Console;
 use invocation::Invocation;

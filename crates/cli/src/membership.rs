@@ -1,7 +1,8 @@
 //! Converts configurations of the ensemble for `config -c` and `reconfig -file`, by Java's rules
 //! and with its messages.
 
-use crate::text::{self, NumberError};
+use crate::text;
+use oxkeeper_java_text::number::NumberError;
 use oxkeeper_java_text::properties::{self, trim};
 use std::net::Ipv6Addr;
 

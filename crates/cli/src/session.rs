@@ -330,7 +330,7 @@ fn check_servers(servers: &str) -> Result<(), Failure> {
         match text::java_number::<i32>(port, 10) {
             Ok(number) if u16::try_from(number).is_ok() => {}
             Ok(number) => return refuse(&format!("port out of range:{number}")),
-            Err(error) => return Err(error.uncaught()),
+            Err(error) => return Err(crate::text::uncaught(error)),
         }
     }
     if is_empty { refuse("A HostProvider may not be empty!") } else { Ok(()) }

@@ -3,10 +3,13 @@
 use crate::failure::Failure;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::{Acl, Event, client::State};
+use oxkeeper_java_text::number::{self, NumberError};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
 use std::fmt::Write as _;
+
+pub use number::parse as java_number;
 
 /// Formats a Stat as eleven lines, without the last newline.
 pub fn stat(stat: &Stat, zone: &Zone) -> String {
@@ -82,32 +85,9 @@ pub fn java_split(text: &str, separator: char) -> Vec<&str> {
     pieces
 }
 
-/// A text that is no number of the wanted range. It is shown as the message of Java's exception.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("For input string: \"{text}\"{}", if *radix == 10 { String::new() } else { format!(" under radix {radix}") })]
-pub struct NumberError {
-    text: String,
-    radix: u32,
-}
-
-impl NumberError {
-    /// Returns the failure of a command in which zkCli does not catch the exception.
-    pub fn uncaught(self) -> Failure {
-        Failure::uncaught("NumberFormatException", &self.to_string())
-    }
-}
-
-/// Parses a number as Java's `parseInt` and `parseLong` do.
-///
-/// # Errors
-/// The text is no number, or not one of this type.
-pub fn java_number<T: TryFrom<i128>>(text: &str, radix: u32) -> Result<T, NumberError> {
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let is_number = !digits.is_empty() && digits.chars().all(|c| c.is_digit(radix));
-    let parsed = if is_number { i128::from_str_radix(text, radix).ok() } else { None };
-    parsed
-        .and_then(|number| T::try_from(number).ok())
-        .ok_or_else(|| NumberError { text: text.to_owned(), radix })
+/// Returns the failure of a command in which zkCli does not catch the exception.
+pub fn uncaught(error: NumberError) -> Failure {
+    Failure::uncaught("NumberFormatException", &error.to_string())
 }
 
 /// Returns the version given as an option, or -1 for any.
@@ -115,7 +95,7 @@ pub fn java_number<T: TryFrom<i128>>(text: &str, radix: u32) -> Result<T, Number
 /// # Errors
 /// Java's exception, which zkCli does not catch.
 pub fn version(text: Option<&str>) -> Result<i32, Failure> {
-    text.map_or(Ok(-1), |text| java_number(text, 10).map_err(NumberError::uncaught))
+    text.map_or(Ok(-1), |text| java_number(text, 10).map_err(uncaught))
 }
 
 /// Parses a number as Java's `Integer.decode` does: decimal, hexadecimal after `0x` or `#`, octal
@@ -124,25 +104,7 @@ pub fn version(text: Option<&str>) -> Result<i32, Failure> {
 /// # Errors
 /// Java's exception, which zkCli does not catch.
 pub fn decode_number(text: &str) -> Result<i32, Failure> {
-    let complain = |message: &str| Failure::uncaught("NumberFormatException", message);
-    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let (digits, radix) = match unsigned {
-        "" if text.is_empty() => return Err(complain("Zero length string")),
-        _ => match unsigned
-            .strip_prefix("0x")
-            .or_else(|| unsigned.strip_prefix("0X"))
-            .or_else(|| unsigned.strip_prefix('#'))
-        {
-            Some(digits) => (digits, 16),
-            None if unsigned.len() > 1 && unsigned.starts_with('0') => (&unsigned[1..], 8),
-            None => (unsigned, 10),
-        },
-    };
-    if digits.starts_with(['-', '+']) {
-        return Err(complain("Sign character in wrong position"));
-    }
-    let signed = if text.starts_with('-') { format!("-{digits}") } else { digits.to_owned() };
-    java_number(&signed, radix).map_err(NumberError::uncaught)
+    number::decode(text).map_err(uncaught)
 }
 
 /// Decodes data as text, as Java does.
@@ -150,11 +112,24 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     oxkeeper_proto::java_string::decode(bytes)
 }
 
-/// Writes control characters as `\u001b`, so that a terminal does not obey them. Line ends and
-/// tabs stay, and JSON keeps its meaning.
+/// Writes control characters as `\u001b`, also for a file or pipe. Line ends and tabs stay, and
+/// JSON keeps its meaning.
 #[must_use]
 pub fn harmless(text: &str) -> String {
-    let part = |part| Escaped::new(part, Notation::Json).keeping(&['\n', '\t']).to_string();
+    escaped(text, false)
+}
+
+/// Like [`harmless`], and also escapes Unicode line separators and bidirectional overrides.
+#[must_use]
+pub fn for_terminal(text: &str) -> String {
+    escaped(text, true)
+}
+
+fn escaped(text: &str, is_terminal: bool) -> String {
+    let part = |part| {
+        let escaped = Escaped::new(part, Notation::Json).keeping(&['\n', '\t']);
+        escaped.controls_only(!is_terminal).to_string()
+    };
     text.split("\r\n").map(part).collect::<Vec<_>>().join("\r\n")
 }
 
@@ -347,6 +322,13 @@ mod tests {
             harmless("ü\t\x1b[2J\u{9b}\x7f\rx\r\n\n"),
             "ü\t\\u001b[2J\\u009b\\u007f\\u000dx\r\n\n"
         );
+    }
+
+    #[test]
+    fn separators_and_overrides_are_escaped_only_on_a_terminal() {
+        let text = "\u{2028}\u{202e}\u{2066}\u{2069}\x7f";
+        assert_eq!(harmless(text), "\u{2028}\u{202e}\u{2066}\u{2069}\\u007f");
+        assert_eq!(for_terminal(text), r"\u2028\u202e\u2066\u2069\u007f");
     }
 
     #[test]

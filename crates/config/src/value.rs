@@ -1,5 +1,6 @@
 //! The kinds of values that options have, and how they are read from text.
 
+use oxkeeper_java_text::number::decode;
 use oxkeeper_java_text::properties::trim;
 
 /// The texts that an option accepts.
@@ -204,7 +205,7 @@ impl Kind {
                 .filter(|value| *value == 0 || (min..=max).contains(value))
                 .map(Value::Int),
             Kind::JavaInt { min, max } => {
-                decode(text).filter(|value| (min..=max).contains(value)).map(Value::Int)
+                decode::<i64>(text).ok().filter(|value| (min..=max).contains(value)).map(Value::Int)
             }
             Kind::Real { min, max } => text
                 .parse()
@@ -247,7 +248,7 @@ impl Kind {
         match self {
             Kind::Bool => Some("false"),
             Kind::YesNo => Some(default),
-            Kind::JavaInt { .. } if decode(text).is_none() => Some(default),
+            Kind::JavaInt { .. } if decode::<i64>(text).is_err() => Some(default),
             _ => None,
         }
     }
@@ -320,30 +321,6 @@ fn decimal(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     // Java also accepts digits of other scripts.
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
-}
-
-/// Reads a number as `Long.decode` does.
-fn decode(text: &str) -> Option<i64> {
-    let (negative, rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let (radix, digits) = if let Some(digits) = rest
-        .strip_prefix("0x")
-        .or_else(|| rest.strip_prefix("0X"))
-        .or_else(|| rest.strip_prefix('#'))
-    {
-        (16, digits)
-    } else if rest.len() > 1 && rest.starts_with('0') {
-        (8, &rest[1..])
-    } else {
-        (10, rest)
-    };
-    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        return None;
-    }
-    let magnitude = i128::from(u64::from_str_radix(digits, radix).ok()?);
-    i64::try_from(if negative { -magnitude } else { magnitude }).ok()
 }
 
 /// Reads autopurge.purgeInterval by the rule of ZooKeeper 3.10. In 3.9 it is a number of hours.

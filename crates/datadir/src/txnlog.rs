@@ -428,25 +428,7 @@ fn copy_through(
 /// Parses a number as Java's `Long.decode` does: decimal, hexadecimal after `0x` or `#`, octal
 /// after `0`.
 pub fn decode_long(text: &str) -> Option<i64> {
-    let (negative, digits) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let (radix, digits) =
-        if let Some(rest) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
-            (16, rest)
-        } else if let Some(rest) = digits.strip_prefix('#') {
-            (16, rest)
-        } else if let Some(rest) = digits.strip_prefix('0').filter(|rest| !rest.is_empty()) {
-            (8, rest)
-        } else {
-            (10, digits)
-        };
-    if digits.is_empty() || digits.starts_with(['-', '+']) {
-        return None;
-    }
-    let value = i128::from(u64::from_str_radix(digits, radix).ok()?);
-    i64::try_from(if negative { -value } else { value }).ok()
+    oxkeeper_java_text::number::decode(text).ok()
 }
 
 /// The result of [`verify`].
@@ -519,30 +501,4 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_read_as_java_decodes_them() {
-        for (text, value) in [
-            ("0", Some(0)),
-            ("10", Some(10)),
-            ("0x10", Some(16)),
-            ("#ff", Some(255)),
-            ("010", Some(8)),
-            ("-0x1", Some(-1)),
-            ("0x100000001", Some(0x1_0000_0001)),
-            ("", None),
-            ("0x", None),
-            ("abc", None),
-            ("9223372036854775808", None),
-            ("-9223372036854775808", Some(i64::MIN)),
-            ("--1", None),
-        ] {
-            assert_eq!(decode_long(text), value, "{text}");
-        }
-    }
 }

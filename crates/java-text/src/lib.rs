@@ -1,12 +1,13 @@
 //! Text as Java and its common libraries write and read it: dates with time zones, `.properties`
-//! files, regular expressions, system properties, JSON strings, command lines, and the messages of
-//! system errors.
+//! files, regular expressions, system properties, numbers, JSON strings, command lines, and the
+//! messages of system errors.
 
 #![forbid(unsafe_code)]
 
 pub mod commons_cli;
 pub mod date;
 pub mod json;
+pub mod number;
 pub mod pattern;
 pub mod properties;
 pub mod saved;

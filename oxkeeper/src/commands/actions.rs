@@ -11,7 +11,7 @@ use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, res
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -88,8 +88,10 @@ pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
     let answer = words::ask(&host, port, word, wait(matches))?;
-    let answer =
-        Escaped::new(answer, Notation::Placeholder('\u{fffd}')).keeping(&['\n', '\t']).to_string();
+    let answer = Escaped::new(answer, Notation::Placeholder('\u{fffd}'))
+        .keeping(&['\n', '\t'])
+        .controls_only(!io::stdout().is_terminal())
+        .to_string();
     let end = if answer.ends_with('\n') || answer.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
     if answer.starts_with(&format!("{word} is not executed because")) {

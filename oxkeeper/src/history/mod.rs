@@ -120,7 +120,8 @@ impl Question<'_> {
         let query = self.query()?;
         self.place.check_logs()?;
         let (data, diff) = (self.matches.get_flag("data"), self.matches.get_flag("diff"));
-        let mut out = BufWriter::with_capacity(64 << 10, self.progress.stdout());
+        let mut out =
+            output::guard_stdout(BufWriter::with_capacity(64 << 10, self.progress.stdout()));
         let done = if self.matches.get_flag("json") {
             self.print(&query, &mut json::Lines { out: &mut out, local: &self.local, diff })
         } else {
@@ -225,7 +226,7 @@ impl Question<'_> {
         let is_only = self.matches.get_flag("only");
         // The whole subtree is read even for one znode, whose counter depends on its children.
         let nodes = past.nodes.iter().filter(|(path, _)| !is_only || *path == root);
-        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+        let mut out = output::buffered();
         writeln!(out, "{}", export::header(root))?;
         let (mut count, mut left_out) = (0, 0);
         for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {

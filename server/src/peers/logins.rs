@@ -52,18 +52,12 @@ impl ServicePrincipal {
 }
 
 /// Why this server cannot log in by a module.
+#[derive(Debug, thiserror::Error)]
 enum InitiatorError {
+    #[error("the login module needs username and password; add both")]
     NoUser,
+    #[error(transparent)]
     Kerberos(KerberosError),
-}
-
-impl fmt::Display for InitiatorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoUser => f.write_str("the login module needs username and password; add both"),
-            Self::Kerberos(error) => error.fmt(f),
-        }
-    }
 }
 
 impl Logins {

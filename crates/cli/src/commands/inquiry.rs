@@ -5,6 +5,7 @@ use super::Context;
 use crate::failure::Failure;
 use oxkeeper_admin_api::on_call::{Connection, Inquiry};
 use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
+use oxkeeper_base::duration;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::client::Operation;
 use oxkeeper_proto::inquiry::{LONGEST_BYTES, MARK};
@@ -51,7 +52,7 @@ pub(super) fn granted<T>(answer: Result<T, ErrorResponse>) -> Result<T, Failure>
 /// Formats a value for one line. Clients choose names and identities, so no control character
 /// stays: a line feed would forge a row, also in a file.
 pub(super) fn cell(value: impl Display) -> String {
-    Escaped::new(value, Notation::Json).to_string()
+    Escaped::new(value, Notation::Json).controls_only(true).to_string()
 }
 
 /// Formats a value that may be unknown.
@@ -76,13 +77,7 @@ pub(super) fn client_cells(OnMember { item, member }: &OnMember<Connection>) -> 
 
 /// Formats milliseconds in their two largest units.
 pub(super) fn span(ms: Option<u64>) -> String {
-    match ms.map(|ms| ms / 1000) {
-        None => "-".to_owned(),
-        Some(s @ ..60) => format!("{s}s"),
-        Some(s @ ..3600) => format!("{}m{:02}s", s / 60, s % 60),
-        Some(s @ ..86_400) => format!("{}h{:02}m", s / 3600, s / 60 % 60),
-        Some(s) => format!("{}d{:02}h", s / 86_400, s / 3600 % 24),
-    }
+    optional(ms.map(duration::compact))
 }
 
 /// Returns the lines of a table. Nothing is cut off, since paths and ids are there to be copied.

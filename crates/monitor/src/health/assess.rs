@@ -5,9 +5,9 @@ mod limits;
 mod versions;
 
 use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
-use super::units::duration;
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use super::{certificates, keeper};
+use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
 use oxkeeper_tls::Misfit;
 use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};

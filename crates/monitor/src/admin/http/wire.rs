@@ -2,6 +2,7 @@
 
 use super::pause::{self, Busy};
 use super::*;
+use oxkeeper_base::unpoisoned;
 
 /// A socket with the bytes that have been read and not used yet.
 pub(super) struct Wire<'a> {
@@ -129,7 +130,7 @@ pub(super) fn converse(
 ) -> io::Result<()> {
     let Connection { peer, place, handler, .. } = connection;
     wire.stream.set_nodelay(true)?;
-    let mut busy = connection.first_request.lock().ok().and_then(|mut first| first.take());
+    let mut busy = unpoisoned(connection.first_request.lock()).take();
     for left in (0..most_requests).rev() {
         place.begin_request();
         if wire.buffer.is_empty() {

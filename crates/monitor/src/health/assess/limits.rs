@@ -1,8 +1,9 @@
 //! Warnings before a limit is hit, with the time that is left at the present rate.
 
 use super::Draft;
-use crate::health::units::{duration, size};
+use crate::health::units::size;
 use crate::health::{Facts, Headroom, Limit, Severity, Usage};
+use oxkeeper_base::duration::precise as duration;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The rate is measured over this time. The transaction log grows in steps of `preAllocSize`, so a
