@@ -491,7 +491,7 @@ fn history_ends_at_the_last_deletion_that_an_acl_hides() {
     }
     let seen = all_pages("/app/x", &[]);
     assert!(seen.len() == 122 && seen.iter().all(|change| change["session"].is_string()));
-    // Later deletions count although the path was searched before: without ADMIN, then without READ.
+    // Deletions after a search count too: one without ADMIN, then one without READ.
     let readable = [acl(31, "auth", ""), acl(1, "world", "anyone")];
     must(&[request::create_acl("/app", &readable), delete("/app")]);
     let seen = all_pages("/app/x", &[]);

@@ -52,7 +52,7 @@ impl Audience<'_> {
 }
 
 /// Returns whether these identities may read the znode at a path and each one above it. Only the
-/// znode itself may be missing: a missing parent may have been deleted with an ACL that hid the name.
+/// znode itself may be missing: the ACL of a deleted parent may have hidden the name.
 pub fn may_find(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
     let schemes = &services.schemes;
     let readable = tree.nodes_along(path).try_fold(0, |count, node| {

@@ -1,8 +1,8 @@
 //! The history of a znode in the console, searched in this member's logs and snapshots.
 //!
 //! The caller needs READ on the znode as it is today, or on the nearest one above it if it is gone.
-//! The changes of deleted znodes end at a [`Barrier`], and an old value needs READ by the ACL of its
-//! time. Who made a change needs ADMIN by all of these.
+//! The changes of deleted znodes end at a [`Barrier`], and an old value needs READ by the ACL of
+//! its time. Who made a change needs ADMIN by all of these.
 
 use super::barrier::{Barrier, Subject, end_of, is_deletion};
 use super::znode::letters;
