@@ -107,6 +107,11 @@ impl Client {
         self.connection.send(&request.frame(self.sent));
     }
 
+    /// Sends the length and the header of a request, and none of its body.
+    pub fn announce(&mut self, length: i32, code: i32) {
+        self.connection.send([length, self.sent + 1, code].map(i32::to_be_bytes).as_flattened());
+    }
+
     /// Returns the next reply, which is to this operation, or `None` if the server has closed the
     /// connection.
     pub fn receive(&mut self, code: i32) -> Option<String> {

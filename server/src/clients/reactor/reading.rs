@@ -13,6 +13,8 @@ const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 const LEAST_READ: usize = 16;
 /// What a write costs the core besides its bytes, in bytes.
 const WRITE_BYTES: u64 = 256;
+/// The xid and the operation.
+const REQUEST_HEADER_BYTES: usize = 8;
 
 impl Reactor {
     /// Gives listed connections one slice each. Those that are listed again, or for which the time
@@ -190,6 +192,17 @@ impl Reactor {
                     && !front.is_slice_over();
                 if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
+        // Only a multi-read may exceed `jute.maxbuffer`. Any other request is refused by its header,
+        // before the rest of it is buffered.
+        if max_frame > max_buffer
+            && matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::More))
+            && let Some((length, begun)) = input.prefix().split_first_chunk()
+            && u32::from_be_bytes(*length) as usize > max_buffer
+            && begun.len() >= REQUEST_HEADER_BYTES
+            && !front.is_keeper_multi_read(slot, begun)
+        {
+            oversize = Some(i32::from_be_bytes(*length));
+        }
         if let Some(length) = oversize {
             outcome = Ok(ReadOutcome::BadLength(length));
         }
@@ -223,10 +236,18 @@ impl Reactor {
                 return false;
             }
             Ok(ReadOutcome::BadLength(length)) => {
+                let limit = if max_frame > max_buffer && i64::from(length) > max_frame as i64 {
+                    format!(
+                        "{max_frame}, the limit for a multi-read of ClickHouse; other requests are \
+                         limited by "
+                    )
+                } else {
+                    String::new()
+                };
                 warn!(
                     "Close of session {}: Len error. A message from {} with advertised length of \
                      {length} is either a malformed message or too large to process (length is \
-                     greater than jute.maxbuffer={max_buffer})",
+                     greater than {limit}jute.maxbuffer={max_buffer})",
                     front.session(slot),
                     JavaAddress(connection.peer)
                 );
