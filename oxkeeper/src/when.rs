@@ -11,6 +11,9 @@ use oxkeeper_proto::Zxid;
 use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// A bare number that lies further ahead is a mistyped date, or has another unit.
+const MAX_AHEAD_MS: i64 = 86_400_000;
+
 /// Why a text names no single moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -48,6 +51,13 @@ pub enum Error {
         "ambiguous: seconds since 1970, or a date and an hour? Give it as @{0} or with hyphens"
     )]
     SecondsOrDate(String),
+    #[error(
+        "this is no valid date, and no plausible number of seconds or milliseconds since 1970. \
+         Give it as 2026-11-23T03:45:32Z"
+    )]
+    Implausible,
+    #[error("ambiguous: M may mean minutes or months. Give minutes as 1m, or days as 30d")]
+    MinutesOrMonths,
     #[error("ambiguous: the time {0}, or the zxid {1}? Give one of these")]
     TimeOrZxid(String, Zxid),
     #[error(
@@ -82,6 +92,7 @@ pub fn time_ms(given: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
     }
     let span = text.strip_suffix("ago").or_else(|| text.strip_prefix('-')).unwrap_or(&text);
     match span_ms(span) {
+        Some(_) if may_mean_months(given) => Err(Error::MinutesOrMonths),
         Some(span_ms) => Ok(now_ms - span_ms),
         None => date::parse(&text, local, now_ms),
     }
@@ -109,6 +120,7 @@ pub fn bound(
     let may_be_zxid = zxid.0 <= last.0.saturating_add(1)
         && (zxid.epoch() > 0 || first.epoch() == 0 || text.len() < 8);
     let time = time_of_number(text, local, now_ms).filter(|time| match text.len() {
+        _ if *time == Err(Error::Implausible) => !may_be_zxid,
         11 | 12 | 14.. => time.is_err() || date::is_compact(text),
         _ => true,
     });
@@ -122,8 +134,16 @@ pub fn bound(
 
 /// Parses a positive duration with units, or a number of milliseconds.
 pub fn duration_ms(given: &str) -> Result<u64, Error> {
+    if may_mean_months(given) {
+        return Err(Error::MinutesOrMonths);
+    }
     let ms = given.parse().ok().or_else(|| span_ms(given).map(i64::unsigned_abs));
     ms.filter(|ms| *ms > 0).ok_or(Error::Duration)
+}
+
+/// Returns whether the first unit of a span is `M`, which is a month in Grafana and Elasticsearch.
+fn may_mean_months(span: &str) -> bool {
+    span.split(|c: char| !c.is_ascii_alphabetic()).find(|unit| !unit.is_empty()) == Some("M")
 }
 
 fn is_number(text: &str) -> bool {
@@ -134,13 +154,17 @@ fn is_number(text: &str) -> bool {
 /// are too few for any of these.
 fn time_of_number(digits: &str, local: &Local, now_ms: i64) -> Option<Result<i64, Error>> {
     let number: i64 = digits.parse().ok()?;
+    let since_1970 =
+        |ms: i64| Some(if ms <= now_ms + MAX_AHEAD_MS { Ok(ms) } else { Err(Error::Implausible) });
     match (digits.len(), date::is_compact(digits)) {
         (10, true) => Some(Err(Error::SecondsOrDate(digits.to_owned()))),
         (_, true) => {
             Some(date::parse(&format!("{} {}", &digits[..8], &digits[8..]), local, now_ms))
         }
-        (10, false) if number <= u32::MAX.into() => Some(Ok(number * 1000)),
-        (11.., false) => Some(Ok(number)),
+        (10, false) if number <= u32::MAX.into() => since_1970(number * 1000),
+        // A mistyped YYYYMMDDhhmm, which as milliseconds would be in 1976.
+        (12, false) if digits.starts_with("20") => Some(Err(Error::Implausible)),
+        (11.., false) => since_1970(number),
         _ => None,
     }
 }
@@ -205,6 +229,9 @@ mod tests {
             "Sun Nov 22 10:45:32 PM EST 2026",
             "Mon, 23 Nov 2026 03:45:32 GMT",
             "today 4:45:32",
+            "11/23/26, 3:45:32\u{202f}AM UTC",
+            "2026-11-23T17:45:32+14:00",
+            "2026-11-22T15:45:32-12:00",
         ];
         let earlier = [
             ("2026-11-23 04:45:31,750", 250),
@@ -220,6 +247,8 @@ mod tests {
             ("2h", 7_200_000),
             ("-2h", 7_200_000),
             ("1h30m", 5_400_000),
+            ("1H30M", 5_400_000),
+            ("2026-11-22T23:59:60Z", SINCE_MIDNIGHT_MS - 3_599_000),
             ("1d04h", 100_800_000),
             ("2 Weeks ago", 14 * 86_400_000),
         ];
@@ -252,6 +281,23 @@ mod tests {
         for (text, cause) in [
             ("01/02/2026", "order of day and month"),
             ("1.2.26 14:30", "order of day and month"),
+            ("01.12.26 3:00 pm CET", "order of day and month"),
+            ("01/12/26 3:00 pm GMT", "order of day and month"),
+            ("01/12/26, 3:00:00 PM GMT", "order of day and month"),
+            ("1/12/26, 3:00 PM GMT", "order of day and month"),
+            ("1.12.26, 3:00:00 PM CET", "order of day and month"),
+            ("2026122825", "no valid date"),
+            ("2026123201", "no valid date"),
+            ("202612282500", "no valid date"),
+            ("20261228240000", "no valid date"),
+            ("20261131120000", "no valid date"),
+            ("20261228143000000", "no valid date"),
+            ("1795405532000000", "no valid date"),
+            ("1795491932001", "no valid date"),
+            ("2026-12-28 14:30-15:00", "no time"),
+            ("2026-12-28 14:30+14:01", "no time"),
+            ("1M", "minutes or months"),
+            ("2 M ago", "minutes or months"),
             ("23.11.26", "no year"),
             ("Nov 23 04:45", "no year"),
             ("14:30", "it has no date"),
@@ -287,6 +333,10 @@ mod tests {
             [("0x2a", 42), (" 0X2A ", 42), ("42", 42), ("4294967301", (1 << 32) + 5)]
         {
             assert_eq!(in_ensemble(text), Ok(Bound::Zxid(Zxid(zxid))), "{text}");
+        }
+        for zxid in [202_612_282_500, 20_261_228_240_000] {
+            let read = read(&zxid.to_string(), Zxid(1), Zxid::new(5000, 1));
+            assert_eq!(read, Ok(Bound::Zxid(Zxid(zxid))));
         }
         assert_eq!(read("10", Zxid(1), Zxid(9)), Ok(Bound::Zxid(Zxid(10))));
         assert_eq!(read("20261123", Zxid(1), Zxid(9)), in_ensemble("2026-11-23"));

@@ -44,6 +44,7 @@ struct Parts<'a> {
     is_pm: Option<bool>,
     offset_seconds: Option<i32>,
     zone: Option<&'a str>,
+    has_txnlog_form: bool,
 }
 
 /// Returns whether digits are `YYYYMMDD`, optionally followed by hours, minutes and seconds.
@@ -56,7 +57,7 @@ pub fn is_compact(digits: &str) -> bool {
 
 /// Returns the milliseconds since 1970 of a text in lower case.
 pub fn parse(text: &str, local: &Local, now_ms: i64) -> Result<i64, Error> {
-    let mut parts = Parts::default();
+    let mut parts = Parts { has_txnlog_form: has_txnlog_form(text), ..Parts::default() };
     for word in text.split_whitespace().map(|word| word.trim_end_matches(',')) {
         parts.add(word).ok_or(Error::Time)?;
     }
@@ -141,8 +142,7 @@ impl<'a> Parts<'a> {
                 of(year, &month.to_string(), day)
             }
             (None, None, [year, month, day]) if year.len() == 4 => of(year, month, day),
-            // `oxkeeper txnlog` prints this form, as Java does: 11/23/26, 3:45:32 AM UTC.
-            (None, None, [month, day, year]) if year.len() == 2 && self.has_java_time() => {
+            (None, None, [month, day, year]) if self.has_txnlog_form => {
                 of(&format!("20{year}"), month, day)
             }
             (None, None, [one, other, year]) => {
@@ -157,10 +157,19 @@ impl<'a> Parts<'a> {
         };
         date.ok_or(Error::OutOfRange)
     }
+}
 
-    fn has_java_time(&self) -> bool {
-        self.is_pm.is_some() && (self.zone.is_some() || self.offset_seconds.is_some())
-    }
+/// Returns whether a text is exactly like `1/23/26, 3:45:32 am utc`, which `oxkeeper txnlog` prints
+/// as Java does. Only there is the month known to come first.
+fn has_txnlog_form(text: &str) -> bool {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let [date, clock, "am" | "pm", _zone] = words[..] else { return false };
+    let is_unpadded = |number: &str| is_number(number) && !number.starts_with('0');
+    let date: Vec<&str> = date.strip_suffix(',').unwrap_or_default().split('/').collect();
+    let clock: Vec<&str> = clock.split(':').collect();
+    matches!((&date[..], &clock[..]), ([month, day, year], [hour, _, second])
+        if [month, day, hour].iter().all(|number| is_unpadded(number))
+            && year.len() == 2 && second.len() == 2)
 }
 
 /// Returns the position, from 1, of the name that begins with a word of three letters or more.
@@ -198,14 +207,17 @@ fn time_of_day(text: &str, is_pm: Option<bool>) -> Result<Time, Error> {
         Some(is_pm) if (1..=12).contains(&hour) => hour % 12 + 12 * i8::from(is_pm),
         Some(_) => return Err(Error::OutOfRange),
     };
+    // Time since 1970 has no leap seconds. In a run of digits, a 60 elsewhere is a typing error.
+    let second = if second == 60 && (minute == 59 || whole.contains(':')) { 59 } else { second };
     Time::new(hour, minute, second, ms * 1_000_000).map_err(|_| Error::OutOfRange)
 }
 
-/// Parses `+01:00`, `-0530` or `+2`.
+/// Parses `+01:00`, `-0530` or `+2`. No zone lies outside of -12:00 to +14:00.
 fn offset_seconds(text: &str) -> Option<i32> {
     let [hours, minutes, seconds] = sexagesimal(&text[1..])?.map(i32::from);
     let sign = if text.starts_with('-') { -1 } else { 1 };
-    (hours < 24 && minutes < 60).then_some(sign * (hours * 3600 + minutes * 60 + seconds))
+    let offset = sign * (hours * 3600 + minutes * 60 + seconds);
+    (minutes < 60 && (-12 * 3600..=14 * 3600).contains(&offset)).then_some(offset)
 }
 
 fn known_offset_seconds(zone: &str) -> Option<i32> {
