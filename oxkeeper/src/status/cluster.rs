@@ -17,30 +17,31 @@ pub struct Cluster {
 
 type Address = (String, u16);
 
+/// A client address, with the id of its member if that is known.
+type Found = (Option<i64>, Address);
+
 /// Asks each named server for its members.
 pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     let mut cluster = Cluster::default();
-    let mut seen: Vec<(Vec<IpAddr>, Address)> = Vec::new();
+    let mut seen: Vec<Found> = Vec::new();
+    let id_at = |address: &Address| membership(address, timeout)?.0;
     for server in named {
-        let (host, port) = address(server)?;
-        let Answers { srvr, hlth } = Answers::ask(&host, port, timeout);
-        let mut found = vec![(host.clone(), port)];
-        // `run` reports a server that is down.
-        if srvr.is_ok_and(|srvr| Srvr(&srvr).mode() != Some("standalone")) {
-            let membership = match hlth.and_then(|text| serde_json::from_str(&text).ok()) {
-                Some(health) => view::members_in_health(&health),
-                None => view::ask_for_members(&host, port, timeout),
-            };
-            found = addresses((host, port), &membership, &view::resolve, &mut cluster.problems);
-        }
-        for (host, port) in found {
-            let ips = view::resolve(&host);
-            let is_same = |(known_ips, known): &(Vec<IpAddr>, Address)| {
-                known.1 == port && (known.0 == host || known_ips.iter().any(|ip| ips.contains(ip)))
+        let asked = address(server)?;
+        let found = match membership(&asked, timeout) {
+            Some(listed) => {
+                addresses(asked, &listed, &view::resolve, &id_at, &mut cluster.problems)
+            }
+            // `run` reports a server that is down.
+            None => vec![(None, asked)],
+        };
+        for (id, address) in found {
+            let is_same = |(known_id, known): &Found| {
+                let is_other_member = id.zip(*known_id).is_some_and(|(id, known)| id != known);
+                !is_other_member && may_be_same(known, &address, &view::resolve)
             };
             if !seen.iter().any(is_same) {
-                cluster.servers.push(joined(&host, port));
-                seen.push((ips, (host, port)));
+                cluster.servers.push(joined(&address.0, address.1));
+                seen.push((id, address));
             }
         }
     }
@@ -49,13 +50,33 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     Ok(cluster)
 }
 
+/// Asks a server for its id and its members; `None` if it is down or standalone.
+fn membership((host, port): &Address, timeout: Duration) -> Option<Membership> {
+    let Answers { srvr, hlth } = Answers::ask(host, *port, timeout);
+    srvr.ok().filter(|srvr| Srvr(srvr).mode() != Some("standalone"))?;
+    Some(match hlth.and_then(|text| serde_json::from_str(&text).ok()) {
+        Some(health) => view::members_in_health(&health),
+        None => view::ask_for_members(host, *port, timeout),
+    })
+}
+
+fn may_be_same(one: &Address, other: &Address, resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> bool {
+    let share_ip = || {
+        let ips = resolve(&one.0);
+        resolve(&other.0).iter().any(|ip| ips.contains(ip))
+    };
+    one.1 == other.1 && (one.0 == other.0 || share_ip())
+}
+
 /// Returns the client addresses of the members that the server at `asked` lists, by their ids.
+/// `id_at` asks an address for the id of its server.
 fn addresses(
     asked: Address,
     (own_id, members): &Membership,
     resolve: &dyn Fn(&str) -> Vec<IpAddr>,
+    id_at: &dyn Fn(&Address) -> Option<i64>,
     problems: &mut Vec<String>,
-) -> Vec<Address> {
+) -> Vec<Found> {
     if members.is_empty() {
         let server = joined(&asked.0, asked.1);
         problems.push(format!("{server} does not list its members. Name all servers"));
@@ -67,30 +88,57 @@ fn addresses(
         let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&asked.0));
         if is_relative { asked.0.clone() } else { host.to_owned() }
     };
-    let shares_host =
-        |line: &Listed| members.values().filter(|it| it.host == line.host).count() > 1;
-    let mut found = Vec::new();
-    for (id, line) in members {
-        match &line.client {
+    // Servers that do not tell their ids cannot be told apart on the addresses of one machine.
+    let shares_host = |line: &Listed| {
+        let is_shared = |other: &&Listed| {
+            other.host == line.host
+                || (own_id.is_none() && is_loopback(&line.host) && is_loopback(&other.host))
+        };
+        members.values().filter(is_shared).count() > 1
+    };
+    let mut found: Vec<Found> = Vec::new();
+    for (&id, line) in members {
+        let mut not_found = |cause: String| {
+            let remedy = match line.client {
+                Some(_) => "Name",
+                None => "End its line with ;PORT, or name",
+            };
+            problems.push(format!(
+                "server.{id} was not found: {cause}. {remedy} all servers without --cluster"
+            ));
+        };
+        let address = match &line.client {
             // The name that was given may be a load balancer's, but it is known to work.
-            _ if *own_id == Some(*id) => found.push(asked.clone()),
-            Some((host, port)) if is_wildcard(host) => found.push((reachable(&line.host), *port)),
-            Some((host, port)) if is_loopback(host) && !is_loopback(&line.host) => {
-                found.push((reachable(&line.host), *port))
+            _ if *own_id == Some(id) => {
+                found.push((Some(id), asked.clone()));
+                continue;
             }
-            Some((host, port)) => found.push((reachable(host), *port)),
+            Some((host, port)) if is_wildcard(host) => (reachable(&line.host), *port),
+            Some((host, port)) if is_loopback(host) && !is_loopback(&line.host) => {
+                (reachable(&line.host), *port)
+            }
+            Some((host, port)) => (reachable(host), *port),
             // Members on machines of their own nearly always have the same client port.
-            None if !shares_host(line) => found.push((reachable(&line.host), asked.1)),
-            None => problems.push(format!(
-                "server.{id} was not found: it shares the host {} with another member, and its \
-                 line has no client port. End the line with ;PORT, or name all servers without \
-                 --cluster",
-                line.host
-            )),
+            None if !shares_host(line) => (reachable(&line.host), asked.1),
+            None => {
+                not_found(format!(
+                    "it shares the host {} with another member, and its line has no client port",
+                    line.host
+                ));
+                continue;
+            }
+        };
+        let name = joined(&address.0, address.1);
+        match id_at(&address) {
+            Some(other) if other != id => not_found(format!("{name} answers as server.{other}")),
+            None if found.iter().any(|(_, known)| may_be_same(known, &address, resolve)) => {
+                not_found(format!("{name} may be the address of another member"));
+            }
+            _ => found.push((Some(id), address)),
         }
     }
     if own_id.is_none() && (found.is_empty() || !problems.is_empty()) {
-        found.push(asked);
+        found.push((None, asked));
     }
     found
 }
@@ -107,8 +155,10 @@ mod tests {
         };
         let membership = (own_id, (1..).zip(lines.split_whitespace().map(listed)).collect());
         let (resolve, mut problems) = (|host: &str| host.parse().into_iter().collect(), Vec::new());
-        let all = addresses(address(asked).unwrap(), &membership, &resolve, &mut problems);
-        let all: Vec<String> = all.iter().map(|(host, port)| joined(host, *port)).collect();
+        // A host such as `is2` answers with that id.
+        let id_at = |(host, _): &Address| host.strip_prefix("is")?.parse().ok();
+        let all = addresses(address(asked).unwrap(), &membership, &resolve, &id_at, &mut problems);
+        let all: Vec<String> = all.iter().map(|(_, (host, port))| joined(host, *port)).collect();
         (all.join(" "), problems.len())
     }
 
@@ -120,6 +170,10 @@ mod tests {
             ("x:1", Some(1), "127.0.0.1;0.0.0.0:1 127.0.0.1;0.0.0.0:2", "x:1 x:2", 0),
             ("127.0.0.1:1", Some(1), "a;127.0.0.1:1 b;127.0.0.1:1", "127.0.0.1:1 b:1", 0),
             ("a:1", Some(1), "a a b", "a:1 b:1", 1),
+            ("a:1", Some(1), "a is2 is1", "a:1 is2:1", 1),
+            ("a:1", Some(1), "a is3;is3:5", "a:1", 1),
+            ("a:1", None, "a;a:1 b;a:1", "a:1 a:1", 1),
+            ("127.0.0.1:1", None, "127.0.0.1 127.0.0.2", "127.0.0.1:1", 2),
             ("a:1", None, "", "a:1", 1),
         ] {
             assert_eq!(found(asked, own_id, lines), (expected.to_owned(), problems), "{lines}");
