@@ -1,12 +1,14 @@
 //! What the notes on sessions say of an event: its client, and who has ended the session.
 
-use crate::files::History;
-use oxkeeper_proto::SessionId;
+use crate::entry::Moment;
+use crate::error::Error;
+use crate::files::{History, Source};
+use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_store::session_notes::{Book, Client, Fact, Note};
 use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -15,9 +17,13 @@ use std::sync::Arc;
 pub(crate) const ROUNDING_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
 const MOST_CACHED: usize = 20_000;
+/// The horizon of the notes beside the logs that are searched.
+const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
 pub(crate) struct Clients {
     book: Book,
+    /// For each file of the book, the last zxid in the directory of its server.
+    horizons: Vec<Zxid>,
     /// Directories whose notes cannot be read, with the reason.
     unread: Vec<String>,
     /// The decoded sessions, and the number of them and their connections.
@@ -36,6 +42,8 @@ pub(crate) struct Known {
 struct Connection {
     begin_ms: i64,
     end_ms: Option<i64>,
+    /// The last zxid of its server. A killed server notes no end, so nothing later is known.
+    horizon: Zxid,
     /// The client from each time on. Authentication adds identities. Never empty.
     clients: Vec<(i64, Arc<Client>)>,
 }
@@ -46,16 +54,28 @@ impl History<'_> {
         self.clients.get_or_init(|| {
             let source = &self.source;
             // They are beside the logs, unless those were moved to another directory.
-            let mut directories: Vec<&PathBuf> = vec![&source.snapshots, &source.logs];
-            directories.extend(&source.notes);
-            directories.dedup();
-            let (mut book, mut unread) = (Book::default(), Vec::new());
-            for directory in directories {
+            let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
+            let (mut book, mut horizons, mut unread) = (Book::default(), Vec::new(), Vec::new());
+            for directory in &source.notes {
+                let other = Source::new(directory.clone(), directory.clone());
+                let last = History::open(&other, self.budget).and_then(|other| other.last_zxid());
+                if let Err(error) = &last
+                    && !matches!(error, Error::Empty(_))
+                {
+                    unread.push(format!("{}: {error}", directory.display()));
+                }
+                directories.push((directory, last.unwrap_or_default()));
+            }
+            // A note that several copies have counts for the first, which must be the newest.
+            directories.sort_by_key(|(_, horizon)| Reverse(*horizon));
+            directories.dedup_by_key(|(directory, _)| *directory);
+            for (directory, horizon) in directories {
                 if let Err(error) = book.add_directory(&self.disk, directory) {
                     unread.push(format!("{}: {error}", directory.display()));
                 }
+                horizons.resize(book.file_count(), horizon);
             }
-            Clients { book, unread, cache: RefCell::default() }
+            Clients { book, horizons, unread, cache: RefCell::default() }
         })
     }
 
@@ -79,23 +99,30 @@ impl Clients {
         if *count > MOST_CACHED {
             (*sessions, *count) = Default::default();
         }
-        let known = Rc::new(Known::from(self.notes(session)));
+        let notes = self.book.notes_with_files(session).into_iter();
+        let known = Rc::new(Known::new(notes.map(|(note, file)| (note, self.horizons[file]))));
         *count += 1 + known.connections.iter().map(|it| it.clients.len()).sum::<usize>();
         sessions.insert(session, known.clone());
         known
     }
 }
 
-impl From<Vec<Note>> for Known {
-    fn from(notes: Vec<Note>) -> Self {
+impl Known {
+    /// Reads notes, each with the horizon of its server.
+    fn new(notes: impl IntoIterator<Item = (Note, Zxid)>) -> Self {
         let mut known = Self::default();
-        for Note { time_ms, fact, .. } in notes {
+        for (Note { time_ms, fact, .. }, horizon) in notes {
             match fact {
-                Fact::Connected(client) => known.connect(time_ms, client),
-                Fact::Identified(client) => match known.open_connection(client.address) {
-                    Some(connection) => connection.clients.push((time_ms, client.into())),
-                    None => known.connect(time_ms, client),
-                },
+                Fact::Connected(client) => known.connect(time_ms, horizon, client),
+                Fact::Identified(client) => {
+                    let address = client.address;
+                    if known.open_connection(address).is_none() {
+                        known.connect(time_ms, horizon, Client { address, identities: Vec::new() });
+                    }
+                    if let Some(connection) = known.open_connection(address) {
+                        connection.clients.push((time_ms, client.into()));
+                    }
+                }
                 Fact::Disconnected(address) => {
                     if let Some(connection) = known.open_connection(address) {
                         connection.end_ms = Some(time_ms);
@@ -111,12 +138,10 @@ impl From<Vec<Note>> for Known {
         }
         known
     }
-}
 
-impl Known {
-    fn connect(&mut self, begin_ms: i64, client: Client) {
+    fn connect(&mut self, begin_ms: i64, horizon: Zxid, client: Client) {
         let clients = vec![(begin_ms, client.into())];
-        self.connections.push(Connection { begin_ms, end_ms: None, clients });
+        self.connections.push(Connection { begin_ms, end_ms: None, horizon, clients });
     }
 
     fn open_connection(&mut self, address: SocketAddr) -> Option<&mut Connection> {
@@ -126,12 +151,15 @@ impl Known {
 
     /// Returns the client whose connection had the session at a time, with the identities that it
     /// had by then. Outside the noted connections the session may have been on another server.
-    pub fn client_at(&self, time_ms: i64) -> Option<Arc<Client>> {
+    pub fn client_at(&self, Moment { zxid, time_ms }: Moment) -> Option<Arc<Client>> {
         let latest_ms = time_ms.saturating_add(ROUNDING_MS);
         let begun = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[begun.checked_sub(1)?];
-        let is_open = connection.end_ms.is_none_or(|end_ms| time_ms <= end_ms);
-        let (_, client) = connection.clients.iter().rfind(|(from_ms, _)| *from_ms <= latest_ms)?;
+        let is_open =
+            connection.end_ms.map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms);
+        // An identity of the same millisecond may have been added after the transaction.
+        let proved = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
+        let (_, client) = proved.unwrap_or(&connection.clients[0]);
         is_open.then(|| client.clone())
     }
 
@@ -162,18 +190,23 @@ mod tests {
             (450, Fact::Disconnected(anonymous.address)),
         ];
         let notes = facts.map(|(time_ms, fact)| Note { session: SessionId(1), time_ms, fact });
-        let known = Known::from(notes.to_vec());
+        let known = Known::new(notes.map(|note| (note, Zxid(7))));
         for (time_ms, expected) in [
             (90, None),
             (99, Some(&anonymous)),
-            (140, Some(&anonymous)),
+            (149, Some(&anonymous)),
+            (150, Some(&anonymous)),
+            (151, Some(&alice)),
             (200, Some(&alice)),
             (201, None),
             (350, Some(&anonymous)),
             (420, Some(&other)),
             (900, Some(&other)),
         ] {
-            assert_eq!(known.client_at(time_ms).as_deref(), expected, "at {time_ms}");
+            let client = known.client_at(Moment { zxid: Zxid(7), time_ms });
+            assert_eq!(client.as_deref(), expected, "at {time_ms}");
         }
+        let beyond_the_logs = |time_ms| known.client_at(Moment { zxid: Zxid(8), time_ms });
+        assert_eq!((beyond_the_logs(200).as_deref(), beyond_the_logs(900)), (Some(&alice), None));
     }
 }

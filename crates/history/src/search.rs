@@ -144,7 +144,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                     // A connection is noted after its session is open. Only a standalone server,
                     // which has epoch 0, is sure to have seen the first one.
                     Action::Open { .. } if at.zxid.epoch() == 0 => known.first_client(),
-                    _ => known.client_at(at.time_ms),
+                    _ => known.client_at(at),
                 }),
                 action,
                 path: path.to_owned(),
@@ -196,10 +196,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
     fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
         let is_due = |note: &Note| match note.fact {
-            Fact::Connected(_) | Fact::Identified(_) => {
-                note.time_ms <= until_ms.saturating_add(ROUNDING_MS)
-            }
-            Fact::Closed | Fact::Disconnected(_) | Fact::Ended { .. } => note.time_ms < until_ms,
+            Fact::Connected(_) => note.time_ms <= until_ms.saturating_add(ROUNDING_MS),
+            _ => note.time_ms < until_ms,
         };
         while self.notes.front().is_some_and(is_due) {
             let note = self.notes.pop_front().expect("it has a front");

@@ -46,24 +46,34 @@ impl Book {
         self.files.push(bytes);
     }
 
+    /// Returns the number of files that were added.
+    pub fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
     /// Returns the notes of a session, oldest first.
     pub fn notes(&self, session: SessionId) -> Vec<Note> {
+        self.notes_with_files(session).into_iter().map(|(note, _)| note).collect()
+    }
+
+    /// Returns the same, each with the index of the first file that has it.
+    pub fn notes_with_files(&self, session: SessionId) -> Vec<(Note, usize)> {
         let from = self.index.partition_point(|entry| entry.0 < session);
         let to = self.index.partition_point(|entry| entry.0 <= session);
         let decode = |&(_, file, at): &(SessionId, u32, u32)| {
             let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
-            Note::decode(line)
+            Some((Note::decode(line)?, file as usize))
         };
         let entries = &self.index[from.max(to.saturating_sub(MOST_NOTES))..to];
-        let mut notes: Vec<Note> = Vec::new();
-        let mut found: Vec<Note> = entries.iter().filter_map(decode).collect();
-        found.sort_by_key(|note| note.time_ms);
-        for note in found {
+        let mut notes: Vec<(Note, usize)> = Vec::new();
+        let mut found: Vec<_> = entries.iter().filter_map(decode).collect();
+        found.sort_by_key(|(note, _)| note.time_ms);
+        for (note, file) in found {
             // A file may have been added twice.
             let mut same_time =
-                notes.iter().rev().take_while(|known| known.time_ms == note.time_ms);
-            if !same_time.any(|known| *known == note) {
-                notes.push(note);
+                notes.iter().rev().take_while(|(known, _)| known.time_ms == note.time_ms);
+            if !same_time.any(|(known, _)| *known == note) {
+                notes.push((note, file));
             }
         }
         notes
