@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::connection::Connection;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
@@ -369,6 +370,94 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     assert!(again.contains("Imported 1 znodes") && again.contains("kept 602 existing"), "{again}");
 }
 
+/// Returns an export of znodes, each with its path, its only ACL entry and its counter.
+fn export_of(nodes: &[(&str, &str, u32)]) -> String {
+    let line = |(path, acl, next): &(&str, &str, u32)| {
+        let [scheme, id, perms] = acl.split(' ').collect::<Vec<_>>()[..] else { panic!("{acl}") };
+        let acl = serde_json::json!([{"scheme": scheme, "id": id, "perms": perms}]);
+        serde_json::json!({"path": path, "data": "old", "acl": acl, "nextSequence": next})
+            .to_string()
+    };
+    let lines = nodes.iter().map(line).collect::<Vec<_>>().join("\n");
+    format!(
+        "{{\"format\":\"oxkeeper-export\",\"version\":1}}\n{lines}\n{{\"end\":{}}}\n",
+        nodes.len()
+    )
+}
+
+const OPEN: &str = "world anyone cdrwa";
+
+#[test]
+fn an_import_tells_the_truth_about_znodes_that_exist() {
+    let server = Server::start(Subject::Oxkeeper, &options());
+    let mut client = Client::open(server.address(), 60_000);
+    let expect = |words: &str, nodes: &[(&str, &str, u32)], code: i32, part: &str| {
+        let script = format!("addauth digest alice:wonder\nimport {words}\n");
+        fs::write(home(&server).join("f"), export_of(nodes)).expect("a file");
+        let outcome = match words.strip_prefix("as-alice ") {
+            Some(_) => tool(&server, "cli -server SERVER", &script.replace("as-alice ", "")),
+            None => tool(&server, &format!("cli -server SERVER import {words}"), ""),
+        };
+        let printed = outcome.output + &outcome.errors;
+        assert!(outcome.code == Some(code) && printed.contains(part), "{words}: {printed}");
+    };
+    let read = |command: &str| output(&server, &format!("cli -server SERVER {command}"));
+    let world = |perms| [wire::acl(perms, "world", "anyone")];
+
+    // An unreadable parent stops no other counter, and needs its own only if it gets children.
+    client.write(&request::create("/c", "old"));
+    client.write(&request::create_acl("/c/secret", &world(4)));
+    let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/q", OPEN, 3)];
+    expect("--dry-run --skip-existing f /c", &nodes, 0, "raise 1 counters");
+    expect("--skip-existing f /c", &nodes, 0, "Imported 1 znodes");
+    client.write(&request::create_flags("/c/q/n", 2));
+    assert!(read("ls /c/q").contains("[n0000000003]"));
+    let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/secret/k", OPEN, 0)];
+    expect("--skip-existing f /c", &nodes, 3, "/c/secret: the next one is unknown");
+
+    let masked = [("", "digest alice:8y0lhh/7xkdEiwhX7vo9i+/Nmzc= cdrw", 0)];
+    expect("f /masked", &masked, 0, "Imported 1 znodes");
+    expect("as-alice f /masked", &masked, 0, "hashes of 1 existing znodes are masked");
+    expect("as-alice -f f /masked", &masked, 0, "replaced 1");
+
+    let one = [("", OPEN, 0)];
+    client.write(&request::create_acl("/tight", &world(3)));
+    expect("-f f /tight", &one, 1, "0 of 1 znodes were created and 1 replaced");
+    client.write(&request::create_acl("/later", &world(19)));
+    expect("-f --keep-acls f /later", &one, 0, "replaced 1");
+    assert!(read("getAcl /later").contains(": rwa") && read("get --value /later") == "old");
+    expect("-f --keep-acls --dry-run f /later", &one, 0, "will report 1 replaced");
+
+    client.write(&request::create_flags("/c/e", 1));
+    let nodes = [("", OPEN, 0), ("/first", OPEN, 0), ("/e", OPEN, 0), ("/e/k", OPEN, 0)];
+    expect("--dry-run --skip-existing f /c", &nodes, 1, "would fail: /c/e is ephemeral");
+    expect("--skip-existing f /c", &nodes, 1, "Nothing was imported: /c/e is ephemeral");
+    expect("f /c/e", &one, 1, "/c/e  (other data and kind)");
+    expect("-f f /c/e", &one, 0, "/c/e stays an ephemeral znode");
+}
+
+#[test]
+fn an_interrupted_import_reports_what_it_has_done() {
+    let server = Server::start(Subject::Oxkeeper, &options());
+    // Raising this counter takes hours.
+    let file = home(&server).join("f");
+    fs::write(&file, export_of(&[("", OPEN, 2_000_000_000)])).expect("a file");
+    let mut command = Command::new(oxkeeper_program());
+    command.args(["cli", "-server", &server.address().to_string(), "import", "-s"]);
+    let child = command.arg(&file).arg("/i").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let child = child.expect("a process");
+    let mut client = Client::open(server.address(), 60_000);
+    wait_until("the znode", || client.ask(&request::read(op::EXISTS, "/i", false)).1);
+    let kill = Command::new("sh").args(["-c", &format!("kill -TERM {}", child.id())]).status();
+    assert!(kill.expect("a shell").success());
+    let outcome = child.wait_with_output().expect("its output");
+    let printed = String::from_utf8_lossy(&[outcome.stdout, outcome.stderr].concat()).into_owned();
+    assert_eq!(outcome.status.signal(), Some(15), "{printed}");
+    for part in ["Imported 1 znodes", "counters are not restored", "Interrupted by a signal"] {
+        assert!(printed.contains(part), "{printed}");
+    }
+}
+
 #[test]
 fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
     let mut ensemble = Ensemble::new("past", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
@@ -389,6 +478,12 @@ fn a_killed_member_does_not_claim_later_changes_and_one_address_finds_all() {
     std::thread::sleep(std::time::Duration::from_millis(20));
     let (connection, _) = connect(ensemble.address(1), Some(&session), 60_000).expect("resumed");
     Client { connection, ..first }.write(&request::set_data("/moved", Some(b"2"), -1));
+    let down = ensemble.members[0].server.data_directory().display().to_string();
+    let arguments = format!("--from DATA --clients-from {down} /moved");
+    wait_until("no client beyond the logs of the killed member", || {
+        let changes = objects(&ensemble.members[2].server, &arguments, "change");
+        changes.iter().map(|change| change["client"].is_null()).eq([false, true])
+    });
     ensemble.start(0);
     wait_until("the end of the connection", || clients(&ensemble) == [true, false]);
 }
@@ -401,6 +496,8 @@ fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
             (Client::open(server.address(), 1000), Client::open(server.address(), 60_000));
         silent.write(&request::create_flags("/lock", 1));
         polite.write(&request::auth("digest", b"al\nice:password"));
+        // An identity counts only for transactions of a later millisecond.
+        std::thread::sleep(std::time::Duration::from_millis(20));
         polite.write(&request::create_acl("/own", &[wire::acl(31, "auth", "")]));
         polite.write(&request::bare(op::CLOSE_SESSION));
         let story = |client: &Client, from: &str| {

@@ -206,7 +206,7 @@ pub(super) fn history(command: Command) -> Command {
              damaged.\n\nTo undo a deleteall:\n  oxkeeper history --config zoo.cfg --export \
              --before 0x2a /app >app.json\n  oxkeeper cli import --skip-existing app.json \
              /app\n\nTo put back one value:\n  oxkeeper history --config zoo.cfg --export --only \
-             --before 0x2a /app >one.json\n  oxkeeper cli import -f one.json /app",
+             --before 0x2a /app >one.json\n  oxkeeper cli import -f --keep-acls one.json /app",
         )
 }
 

@@ -5,6 +5,7 @@ mod acl;
 mod configuration;
 mod export_file;
 mod inquiry;
+mod interrupt;
 mod json_objects;
 mod quota;
 mod read;
@@ -539,6 +540,7 @@ pub const OURS: &[Command] = &[
         explains_options: true,
         switches: &[
             flag("dry-run", "Print what would change, and change nothing"),
+            flag("keep-acls", "Neither compare nor replace the ACLs of znodes that exist"),
             flag("skip-existing", "Create only the missing znodes, and keep those that exist"),
             flag(
                 "skip-keeper",
@@ -548,7 +550,7 @@ pub const OURS: &[Command] = &[
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-m] [-n] [-s] [--dry-run] [--skip-existing] [--skip-keeper] file path",
+            "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 MASKED,

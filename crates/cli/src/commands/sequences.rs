@@ -5,6 +5,7 @@
 //! thousand in one transaction.
 
 use super::Context;
+use super::interrupt::Interrupt;
 use crate::failure::{CallError, Failure};
 use crate::progress::Progress;
 use oxkeeper_driver::Pending;
@@ -30,14 +31,16 @@ const DIGITS: usize = 10;
 #[derive(Debug, Default)]
 pub struct Sequences {
     wanted: BTreeMap<String, u32>,
+    /// The parents that the import changes, with the number of children that it creates in each.
+    created: BTreeMap<String, u32>,
 }
 
 /// A parent whose counter was not restored.
 #[derive(Debug)]
 pub struct Behind {
     pub path: String,
-    /// Number that the next sequential child will get.
-    pub next: u64,
+    /// Number that the next sequential child will get; `None` if the parent may not be read.
+    pub next: Option<u64>,
     /// Number that it should get.
     pub wanted: u32,
     /// The error; `None` if too many children would have been necessary.
@@ -61,6 +64,19 @@ impl Sequences {
         }
     }
 
+    /// Notes that the import writes a znode, and creates a number of children in it.
+    pub fn note_change(&mut self, path: &str, children: u32) {
+        if self.wanted.contains_key(path) {
+            *self.created.entry(path.to_owned()).or_default() += children;
+        }
+    }
+
+    /// Returns whether a parent that cannot be read may need a higher counter. It does not if the
+    /// import leaves it alone, or creates enough children in it.
+    pub fn may_lag(&self, path: &str) -> bool {
+        self.created.get(path).is_some_and(|created| Some(created) < self.wanted.get(path))
+    }
+
     /// Returns each parent with the number for its next child.
     pub fn wanted(&self) -> impl Iterator<Item = (&str, u32)> {
         self.wanted.iter().map(|(path, next)| (path.as_str(), *next))
@@ -70,16 +86,18 @@ impl Sequences {
     /// Returns the parents that were left out.
     ///
     /// # Errors
-    /// The connection was lost.
+    /// The connection was lost, or a signal has arrived.
     pub fn restore(
         self,
         context: &Context<'_>,
         most_children: u64,
+        interrupt: &Interrupt,
     ) -> Result<Vec<Behind>, Failure> {
-        let mut lacking = Vec::new();
+        let (mut lacking, mut behind) = (Vec::new(), Vec::new());
         let mut asked: VecDeque<(String, u32, Pending)> = VecDeque::new();
-        let mut wanted = self.wanted.into_iter();
+        let mut wanted = self.wanted().map(|(path, next)| (path.to_owned(), next));
         loop {
+            interrupt.check()?;
             if asked.len() < QUESTIONS
                 && let Some((path, next)) = wanted.next()
             {
@@ -92,6 +110,13 @@ impl Sequences {
             let Some((path, next, pending)) = asked.pop_front() else { break };
             let body = match pending.wait() {
                 Err(error) if error.code() == ErrorCode::NO_NODE => continue,
+                Err(error) if error.code() == ErrorCode::NO_AUTH => {
+                    if self.may_lag(&path) {
+                        let error = Some(context.session.at(&path)(error).into());
+                        behind.push(Behind { path, next: None, wanted: next, error });
+                    }
+                    continue;
+                }
                 body => body.map_err(context.session.at(&path))?,
             };
             let stat = reply::stat(&body)
@@ -105,15 +130,17 @@ impl Sequences {
         }
         lacking.sort();
         let progress = Progress::znodes("Restoring sequence counters", None);
-        let (mut left, mut behind) = (most_children, Vec::new());
+        let mut left = most_children;
         for (missing, path, wanted) in lacking {
             let error = if missing > left {
                 None
             } else {
-                raise(context, &path, missing, &progress).err().map(Failure::from)
+                raise(context, &path, missing, &progress, interrupt).err().map(Failure::from)
             };
+            interrupt.check()?;
             if missing > left || error.is_some() {
-                behind.push(Behind { path, next: u64::from(wanted) - missing, wanted, error });
+                let next = Some(u64::from(wanted) - missing);
+                behind.push(Behind { path, next, wanted, error });
             } else {
                 left -= missing;
             }
@@ -147,6 +174,7 @@ fn raise(
     parent: &str,
     count: u64,
     progress: &Progress,
+    interrupt: &Interrupt,
 ) -> Result<(), CallError> {
     let child = format!("{}/oxkeeper-import", if parent == "/" { "" } else { parent });
     let path = wire_text(&child);
@@ -167,7 +195,7 @@ fn raise(
     let mut left = count;
     let mut sent: VecDeque<Pending> = VecDeque::new();
     loop {
-        if left > 0 && sent.len() < TRANSACTIONS {
+        if left > 0 && sent.len() < TRANSACTIONS && interrupt.check().is_ok() {
             let now = left.min(at_once as u64);
             left -= now;
             progress.add(now);

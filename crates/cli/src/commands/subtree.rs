@@ -8,6 +8,7 @@ mod import;
 mod keeper;
 mod plan;
 mod report;
+mod window;
 
 pub(super) use import::import;
 
@@ -23,13 +24,10 @@ use oxkeeper_java_text::system_text;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
-use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-
-/// Number of znodes with requests in flight.
-const WINDOW: usize = 256;
+use window::Window;
 
 pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
@@ -102,7 +100,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         root,
         with_ephemerals: arguments.given.has("e"),
         accepts_masked: arguments.given.has("m"),
-        in_flight: VecDeque::new(),
+        in_flight: Window::for_reads(),
         count: 0,
         out: &mut *out,
         name,
@@ -200,7 +198,7 @@ struct Exporter<'a> {
     root: &'a str,
     with_ephemerals: bool,
     accepts_masked: bool,
-    in_flight: VecDeque<(String, Pending, Pending)>,
+    in_flight: Window<(String, Pending, Pending)>,
     count: u64,
     out: &'a mut dyn Write,
     name: &'a str,
@@ -208,24 +206,25 @@ struct Exporter<'a> {
 
 impl Exporter<'_> {
     fn ask(&mut self, path: &str) -> Result<(), Failure> {
-        if self.in_flight.len() == WINDOW {
+        while self.in_flight.is_full() {
             self.take()?;
         }
         let wire = wire_text(path);
         let data =
             self.context.session.send(&Operation::GetData { path: &wire, watch: None }, path)?;
         let acl = self.context.session.send(&Operation::GetAcl { path: &wire }, path)?;
-        self.in_flight.push_back((path.to_owned(), data, acl));
+        self.in_flight.push((path.to_owned(), data, acl), 0);
         Ok(())
     }
 
     fn take(&mut self) -> Result<(), Failure> {
-        let Some((path, data, acl)) = self.in_flight.pop_front() else { return Ok(()) };
+        let Some((path, data, acl)) = self.in_flight.pop() else { return Ok(()) };
         let at = self.context.session.at(&path);
         let (data, acl) = match (data.wait().map_err(&at), acl.wait().map_err(&at)) {
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => return Ok(()),
             (data, acl) => (data?, acl?),
         };
+        self.in_flight.note_reply(data.len());
         let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
         let (data, stat) = reply::data(&data).map_err(broken)?;
         let (entries, _) = reply::acl(&acl).map_err(broken)?;

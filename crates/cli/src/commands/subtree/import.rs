@@ -3,9 +3,11 @@
 //! request, also after a failure.
 
 use super::keeper::KeeperFilter;
-use super::plan::{OnExisting, Plan, State};
+use super::plan::{AclMatch, OnExisting, Plan, State};
 use super::report::{MAX_NAMED, Report};
-use super::{WINDOW, cannot, target};
+use super::window::Window;
+use super::{cannot, target};
+use crate::commands::interrupt::Interrupt;
 use crate::commands::sequences::{self, Behind, Sequences};
 use crate::commands::{Arguments, Context, export_file};
 use crate::export::{Kind, Node};
@@ -15,7 +17,6 @@ use crate::{path, text};
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, Pending};
 use oxkeeper_proto::ErrorCode;
-use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 
@@ -37,7 +38,8 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     let source = Source::validate(context, &arguments)?;
 
     let is_dry_run = arguments.has_switch("dry-run");
-    let mut plan = Plan::new(context, root, on_existing, is_dry_run);
+    let keeps_acls = arguments.has_switch("keep-acls");
+    let mut plan = Plan::new(context, root, on_existing, keeps_acls, is_dry_run);
     let progress = if is_dry_run && context.console.prints_to_terminal {
         Progress::hidden()
     } else {
@@ -47,15 +49,18 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     plan.take_all()?;
     drop(progress);
     source.filter.report();
+    plan.warn();
     if is_dry_run {
         return plan.print(max_children);
     }
     let (states, sequences) = plan.approve()?;
 
     let report = Report::new(root, states.len() as u64, source.count - states.len() as u64);
-    let mut importer = Importer { context, root, on_existing, in_flight: VecDeque::new(), report };
+    let (in_flight, interrupt) = (Window::for_writes(), Interrupt::defer());
+    let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
     let (progress, mut states) = (Progress::znodes("Importing", Some(source.count)), states.iter());
     let read = source.read(&mut |node| {
+        interrupt.check()?;
         progress.add(1);
         if !matches!(node.kind, Kind::Ephemeral(_)) {
             let changed = || Failure::refused(format!("{name} has changed during the import"));
@@ -66,10 +71,16 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     importer.take_all();
     drop(progress);
     let report = importer.report;
-    match report.failure().cloned().or(read.err()) {
+    let outcome = match report.failure().cloned().or(read.err()) {
         Some(failure) => Err(report.print_incomplete(context, failure)),
-        None => restore_counters(context, &report, sequences, max_children),
+        None => restore_counters(context, &report, sequences, max_children, &interrupt),
+    };
+    // The signal takes effect on return, before the caller can print the failure.
+    context.console.flush();
+    if let (Err(failure), Err(_)) = (&outcome, interrupt.check()) {
+        context.console.error(&failure.message());
     }
+    outcome
 }
 
 fn restore_counters(
@@ -77,8 +88,9 @@ fn restore_counters(
     report: &Report<'_>,
     sequences: Sequences,
     max_children: u64,
+    interrupt: &Interrupt,
 ) -> Result<(), Failure> {
-    let restored = sequences.restore(context, max_children);
+    let restored = sequences.restore(context, max_children, interrupt);
     let behind = restored.map_err(|failure| report.print_incomplete(context, failure))?;
     report.print(context, &behind);
     if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
@@ -172,6 +184,7 @@ fn numbers_begin_anew(behind: &[Behind]) -> Failure {
     for Behind { path, next, wanted, error } in behind.iter().take(MAX_NAMED) {
         let reason =
             error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
+        let next = next.map_or("unknown".to_owned(), |next| next.to_string());
         message += &format!("\n  {path}: the next one is {next}, and would be {wanted}{reason}");
     }
     if behind.len() > MAX_NAMED {
@@ -187,7 +200,8 @@ struct Importer<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     on_existing: OnExisting,
-    in_flight: VecDeque<(String, Node, Pending)>,
+    keeps_acls: bool,
+    in_flight: Window<(String, Node, Pending)>,
     report: Report<'a>,
 }
 
@@ -197,7 +211,7 @@ impl Importer<'_> {
         // A server closes the connection at a request that is too long for it, and all requests in
         // flight then fail alike. So a large znode is sent alone.
         let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_BYTES);
-        while self.in_flight.len() >= if is_large { 1 } else { WINDOW } {
+        while self.in_flight.is_full() || (is_large && !self.in_flight.is_empty()) {
             self.take();
         }
         if self.report.failure().is_some() {
@@ -206,7 +220,7 @@ impl Importer<'_> {
         let path = target(self.root, &node);
         match state {
             State::Missing => self.create(path, node),
-            State::Exists { has_same_acl } => self.keep_or_replace(&path, &node, has_same_acl),
+            State::Exists(acl) => self.keep_or_replace(&path, &node, acl),
         }
         if is_large {
             self.take_all();
@@ -224,8 +238,9 @@ impl Importer<'_> {
         let sent = self.context.session.call_unchecked(&path, |zk| {
             zk.send_create(&path, node.data.as_deref(), &node.acl, mode, ttl_ms)
         });
+        let bytes = node.data.as_ref().map_or(0, Vec::len);
         match sent {
-            Ok(pending) => self.in_flight.push_back((path, node, pending)),
+            Ok(pending) => self.in_flight.push((path, node, pending), bytes),
             Err(error) => self.report.fail(&path, &node, "create", error),
         }
     }
@@ -237,7 +252,7 @@ impl Importer<'_> {
     }
 
     fn take(&mut self) {
-        let Some((path, node, pending)) = self.in_flight.pop_front() else { return };
+        let Some((path, node, pending)) = self.in_flight.pop() else { return };
         match pending.wait().map_err(self.context.session.at(&path)) {
             Ok(_) => self.report.created += 1,
             // Another client has created it since the check.
@@ -245,23 +260,29 @@ impl Importer<'_> {
                 if error.is(ErrorCode::NODE_EXISTS)
                     && self.on_existing != OnExisting::KeepIfSame =>
             {
-                self.keep_or_replace(&path, &node, false)
+                self.keep_or_replace(&path, &node, AclMatch::Other)
             }
             Err(error) => self.report.fail(&path, &node, "create", error),
         }
     }
 
-    fn keep_or_replace(&mut self, path: &str, node: &Node, has_same_acl: bool) {
+    fn keep_or_replace(&mut self, path: &str, node: &Node, acl: AclMatch) {
         if self.on_existing != OnExisting::Replace {
             return self.report.keep(path);
         }
         let (session, data) = (self.context.session, node.data.as_deref().unwrap_or_default());
         if let Err(error) = session.call(path, |zk| zk.set(path, Some(data), -1)) {
-            self.report.fail(path, node, "setData", error);
-        } else if !has_same_acl && let Err(error) = session.set_acl(path, &node.acl, -1) {
+            return self.report.fail(path, node, "setData", error);
+        }
+        self.report.replaced += 1;
+        if self.keeps_acls || acl == AclMatch::Same {
+            return;
+        }
+        // A masked hash may also be what an earlier `import -m` has stored, which this repairs.
+        if let Err(error) = session.set_acl(path, &node.acl, -1)
+            && !(acl == AclMatch::Masked && error.is(ErrorCode::NO_AUTH))
+        {
             self.report.fail(path, node, "setACL", error);
-        } else {
-            self.report.replaced += 1;
         }
     }
 }

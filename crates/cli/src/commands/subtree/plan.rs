@@ -2,7 +2,8 @@
 //! only reads, so it cannot tell whether the server would permit the writes.
 
 use super::report::MAX_NAMED;
-use super::{WINDOW, target};
+use super::target;
+use super::window::Window;
 use crate::commands::Context;
 use crate::commands::sequences::{Sequences, children_ever};
 use crate::export::{Kind, Node};
@@ -11,8 +12,9 @@ use crate::text;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::{Operation, reply, wire_text};
 use oxkeeper_proto::ErrorCode;
+use oxkeeper_proto::records::Stat;
 use serde_json::json;
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet};
 
 const REMEDY: &str = "`import --skip-existing` keeps them and creates only the missing znodes; \
                       `import -f` replaces their data and ACLs";
@@ -31,7 +33,35 @@ pub enum OnExisting {
 #[derive(Clone, Copy, Debug)]
 pub enum State {
     Missing,
-    Exists { has_same_acl: bool },
+    Exists(AclMatch),
+}
+
+/// How the ACL of an existing znode compares with the exported one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AclMatch {
+    Same,
+    /// The same but for digest hashes, which a server masks for a client without ADMIN.
+    Masked,
+    Other,
+}
+
+/// Why no child can be created in a parent.
+#[derive(Clone, Copy)]
+enum BadParent {
+    /// It is neither on the server nor earlier in the file.
+    Missing,
+    Ephemeral,
+}
+
+impl BadParent {
+    fn text(self, path: &str) -> String {
+        match self {
+            Self::Missing => format!("{path} does not exist. Create it first"),
+            Self::Ephemeral => {
+                format!("{path} is ephemeral and cannot have children. Delete it first")
+            }
+        }
+    }
 }
 
 /// The comparison of the znodes so far.
@@ -39,8 +69,9 @@ pub struct Plan<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     on_existing: OnExisting,
+    keeps_acls: bool,
     is_dry_run: bool,
-    in_flight: VecDeque<(String, Node, Pending, Pending)>,
+    in_flight: Window<(String, Node, Pending, Pending)>,
     /// One for each znode that is not ephemeral, in the order of the file.
     states: Vec<State>,
     sequences: Sequences,
@@ -48,8 +79,14 @@ pub struct Plan<'a> {
     counters: BTreeMap<String, u64>,
     /// The paths that were compared, and the parents that were looked up.
     known: HashSet<String>,
-    /// The first parent that is neither on the server nor earlier in the file.
-    missing_parent: Option<String>,
+    unreadable: HashSet<String>,
+    ephemerals: HashSet<String>,
+    /// The first parent in which a missing znode cannot be created.
+    bad_parent: Option<(String, BadParent)>,
+    /// The existing znodes that are no conflict, although the server may delete them by itself.
+    transient: Vec<(String, Kind)>,
+    /// The number of ACLs that are [`AclMatch::Masked`].
+    masked: u64,
     first_existing: Option<String>,
     /// The znodes that prevent the import, with their differences.
     conflicts: Vec<(String, Vec<&'static str>)>,
@@ -64,19 +101,25 @@ impl<'a> Plan<'a> {
         context: &'a Context<'a>,
         root: &'a str,
         on_existing: OnExisting,
+        keeps_acls: bool,
         is_dry_run: bool,
     ) -> Self {
         Self {
             context,
             root,
             on_existing,
+            keeps_acls,
             is_dry_run,
-            in_flight: VecDeque::new(),
+            in_flight: Window::for_reads(),
             states: Vec::new(),
             sequences: Sequences::default(),
             counters: BTreeMap::new(),
             known: HashSet::new(),
-            missing_parent: None,
+            unreadable: HashSet::new(),
+            ephemerals: HashSet::new(),
+            bad_parent: None,
+            transient: Vec::new(),
+            masked: 0,
             first_existing: None,
             conflicts: Vec::new(),
             created: 0,
@@ -92,7 +135,7 @@ impl<'a> Plan<'a> {
             self.skipped += 1;
             return Ok(());
         }
-        if self.in_flight.len() == WINDOW {
+        while self.in_flight.is_full() {
             self.take()?;
         }
         let path = target(self.root, &node);
@@ -100,7 +143,8 @@ impl<'a> Plan<'a> {
         let (session, wire) = (self.context.session, wire_text(&path));
         let data = session.send(&Operation::GetData { path: &wire, watch: None }, &path)?;
         let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?;
-        self.in_flight.push_back((path, node, data, acl));
+        let bytes = node.data.as_ref().map_or(0, Vec::len);
+        self.in_flight.push((path, node, data, acl), bytes);
         Ok(())
     }
 
@@ -113,18 +157,22 @@ impl<'a> Plan<'a> {
     }
 
     fn take(&mut self) -> Result<(), Failure> {
-        let Some((path, node, data, acl)) = self.in_flight.pop_front() else { return Ok(()) };
+        let Some((path, node, data, acl)) = self.in_flight.pop() else { return Ok(()) };
         self.known.insert(path.clone());
         let at = self.context.session.at(&path);
-        let differences = match (data.wait().map_err(&at), acl.wait().map_err(&at)) {
+        let data = data.wait().map_err(&at);
+        self.in_flight.note_reply(data.as_ref().map_or(0, |data| data.len()));
+        let (differences, acl) = match (data, acl.wait().map_err(&at)) {
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => {
                 return self.note_missing(&path, &node);
             }
-            (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_AUTH) => vec!["unreadable"],
+            (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_AUTH) => {
+                self.unreadable.insert(path.clone());
+                (vec!["unreadable"], AclMatch::Other)
+            }
             (data, acl) => self.compare(&path, &node, &data?, &acl?)?,
         };
-        let has_same_acl = matches!(differences[..], [] | ["data"]);
-        self.states.push(State::Exists { has_same_acl });
+        self.states.push(State::Exists(acl));
         // The root always exists, and stays as it is without `-f`.
         let is_root = path == "/";
         if !is_root {
@@ -133,6 +181,7 @@ impl<'a> Plan<'a> {
         let would = match self.on_existing {
             OnExisting::Replace if !differences.is_empty() => {
                 self.replaced += 1;
+                self.sequences.note_change(&path, 0);
                 "replace"
             }
             _ if differences.is_empty() || is_root => {
@@ -162,12 +211,17 @@ impl<'a> Plan<'a> {
         if !self.known.contains(parent) {
             self.known.insert(parent.to_owned());
             match self.context.session.call(parent, |zk| zk.exists(parent, false)) {
-                Ok(Some(stat)) => drop(self.counters.insert(parent.into(), children_ever(&stat))),
-                Ok(None) => drop(self.missing_parent.get_or_insert_with(|| parent.to_owned())),
+                Ok(Some(stat)) => self.note_stat(parent, &stat),
+                Ok(None) => self.note_bad_parent(parent, BadParent::Missing),
                 Err(error) if error.is(ErrorCode::NO_AUTH) => {}
                 Err(error) => return Err(error.into()),
             }
         }
+        if self.ephemerals.contains(parent) {
+            self.note_bad_parent(parent, BadParent::Ephemeral);
+        }
+        self.sequences.note_change(path, 0);
+        self.sequences.note_change(parent, 1);
         self.states.push(State::Missing);
         self.created += 1;
         *self.counters.entry(parent.to_owned()).or_default() += 1;
@@ -181,6 +235,20 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    fn note_bad_parent(&mut self, path: &str, cause: BadParent) {
+        self.bad_parent.get_or_insert_with(|| (path.to_owned(), cause));
+    }
+
+    /// Notes what matters for the children of an existing znode.
+    fn note_stat(&mut self, path: &str, stat: &Stat) {
+        if children_ever(stat) > 0 {
+            self.counters.insert(path.to_owned(), children_ever(stat));
+        }
+        if matches!(Kind::of(stat.ephemeral_owner), Kind::Ephemeral(_)) {
+            self.ephemerals.insert(path.to_owned());
+        }
+    }
+
     /// Returns in what a znode differs from the exported one, and notes its counter.
     fn compare(
         &mut self,
@@ -188,35 +256,80 @@ impl<'a> Plan<'a> {
         node: &Node,
         data: &[u8],
         acl: &[u8],
-    ) -> Result<Vec<&'static str>, CallError> {
+    ) -> Result<(Vec<&'static str>, AclMatch), CallError> {
         let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned()));
         let (data, stat) = reply::data(data).map_err(broken)?;
         let (entries, _) = reply::acl(acl).map_err(broken)?;
-        if children_ever(&stat) > 0 {
-            self.counters.insert(path.to_owned(), children_ever(&stat));
-        }
-        let is_same_acl = entries.len() == node.acl.len()
-            && entries.iter().zip(&node.acl).all(|(entry, wanted)| {
-                entry.perms == wanted.perms
-                    && text::data(entry.scheme) == wanted.scheme
-                    && text::data(entry.id) == wanted.id
-            });
+        self.note_stat(path, &stat);
+        let matches = entries.iter().zip(&node.acl).map(|(entry, wanted)| {
+            let id = text::data(entry.id);
+            let user = wanted.id.split(':').next();
+            if entry.perms != wanted.perms || text::data(entry.scheme) != wanted.scheme {
+                AclMatch::Other
+            } else if id == wanted.id {
+                AclMatch::Same
+            } else if wanted.scheme == "digest" && id.strip_suffix(":x") == user {
+                AclMatch::Masked
+            } else {
+                AclMatch::Other
+            }
+        });
+        let acl = match matches.max() {
+            _ if self.keeps_acls => AclMatch::Same,
+            Some(worst) if entries.len() == node.acl.len() => worst,
+            _ => AclMatch::Other,
+        };
+        self.masked += u64::from(acl == AclMatch::Masked);
         let is_same_data = data.unwrap_or_default() == node.data.as_deref().unwrap_or_default();
-        // An ephemeral znode would vanish with its session. Replacing does not change that.
-        let is_same_kind = self.on_existing == OnExisting::Replace
-            || !matches!(Kind::of(stat.ephemeral_owner), Kind::Ephemeral(_));
-        let parts = [("data", is_same_data), ("ACL", is_same_acl), ("kind", is_same_kind)];
-        Ok(parts.into_iter().filter(|(_, is_same)| !is_same).map(|(part, _)| part).collect())
+        // The server may delete a znode of any kind but persistent, and no request changes a kind.
+        let kind = Kind::of(stat.ephemeral_owner);
+        let is_transient = kind != Kind::Persistent && kind != node.kind;
+        if is_transient && self.on_existing != OnExisting::KeepIfSame {
+            self.transient.push((path.to_owned(), kind));
+        }
+        let parts = [
+            ("data", !is_same_data),
+            ("ACL", acl == AclMatch::Other),
+            ("kind", is_transient && self.on_existing != OnExisting::Replace),
+        ];
+        Ok((parts.into_iter().filter_map(|(part, differs)| differs.then_some(part)).collect(), acl))
+    }
+
+    /// Warns of what the import can neither check nor change.
+    pub fn warn(&self) {
+        let warn = |text: String| self.context.console.error(&format!("Warning: {text}"));
+        for (path, kind) in self.transient.iter().take(MAX_NAMED) {
+            let kind = match kind {
+                Kind::Container => "a container".to_owned(),
+                Kind::Ttl(ttl_ms) => format!("a znode with a TTL of {ttl_ms} ms"),
+                _ => "an ephemeral znode".to_owned(),
+            };
+            warn(format!("{path} stays {kind}, unlike in the export, so the server may delete it"));
+        }
+        if self.transient.len() > MAX_NAMED {
+            warn(format!("{} more znodes keep another kind", self.transient.len() - MAX_NAMED));
+        }
+        if self.masked > 0 {
+            warn(format!(
+                "the digest hashes of {} existing znodes are masked. Without the permission ADMIN \
+                 they are neither compared nor replaced",
+                self.masked
+            ));
+        }
     }
 
     /// Returns what the import needs, or prints why it must not start.
     pub fn approve(self) -> Result<(Vec<State>, Sequences), Failure> {
-        if let Some(parent) = self.missing_parent {
+        if let Some((parent, cause)) = self.bad_parent {
+            let (key, code) = match cause {
+                BadParent::Missing => ("missingParent", ErrorCode::NO_NODE),
+                BadParent::Ephemeral => ("ephemeralParent", ErrorCode::NO_CHILDREN_FOR_EPHEMERALS),
+            };
             self.context.say(
-                || format!("Nothing was imported: {parent} does not exist. Create it first"),
-                || json!({"path": self.root, "created": 0, "missingParent": parent}),
+                || format!("Nothing was imported: {}", cause.text(&parent)),
+                || json!({"path": self.root, "created": 0, key: parent}),
             );
-            return Err(CallError::Keeper(ErrorCode::NO_NODE, Some(parent)).into());
+            return Err(CallError::Keeper(code, Some(parent)).into());
         }
         let count = self.conflicts.len();
         if count == 0 {
@@ -244,7 +357,8 @@ impl<'a> Plan<'a> {
         let (mut raised, mut children) = (0, 0);
         for (path, wanted) in self.sequences.wanted() {
             let next = self.counters.get(path).copied().unwrap_or(0);
-            if u64::from(wanted) > next {
+            let is_exempt = self.unreadable.contains(path) && !self.sequences.may_lag(path);
+            if u64::from(wanted) > next && !is_exempt {
                 raised += 1;
                 children += u64::from(wanted) - next;
                 self.context.say(
@@ -255,13 +369,21 @@ impl<'a> Plan<'a> {
         }
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
         let (needs_all, conflicts) = (children > max_children, self.conflicts.len());
+        let rewritten = if self.on_existing == OnExisting::Replace { unchanged } else { 0 };
         self.context.say(
             || {
                 let limit = if needs_all { " Raising all of them needs -s." } else { "" };
+                let rewrite = match rewritten {
+                    0 => String::new(),
+                    _ => format!(
+                        " -f also writes the unchanged ones, so the import will report {} replaced.",
+                        replaced + rewritten
+                    ),
+                };
                 format!(
                     "Would import {created} znodes into {root}, replace {replaced}, find \
                      {unchanged} unchanged, leave out {skipped} ephemeral ones, and raise {raised} \
-                     counters.{limit} Nothing was changed"
+                     counters.{limit}{rewrite} Nothing was changed"
                 )
             },
             || {
@@ -269,11 +391,12 @@ impl<'a> Plan<'a> {
                     "dryRun": true, "path": root, "created": created, "replaced": replaced,
                     "unchanged": unchanged, "existing": conflicts, "skipped": skipped,
                     "countersRaised": raised, "countersOverLimit": needs_all,
+                    "rewritten": rewritten,
                 })
             },
         );
-        let obstacle = match self.missing_parent {
-            Some(parent) => format!("{parent} does not exist. Create it first"),
+        let obstacle = match self.bad_parent {
+            Some((parent, cause)) => cause.text(&parent),
             None if conflicts > 0 => {
                 format!("{conflicts} of the znodes exist and differ. {REMEDY}")
             }

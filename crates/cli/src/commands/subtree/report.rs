@@ -64,7 +64,9 @@ impl<'a> Report<'a> {
 
     /// Prints what a failed import has done, and returns the failure with the way to continue.
     pub fn print_incomplete(&self, context: &Context<'_>, mut failure: Failure) -> Failure {
-        let reached = self.created + self.replaced + self.kept + self.failed.len() as u64;
+        // A znode whose setACL has failed has its new data, and counts as replaced already.
+        let unwritten = self.failed.iter().filter(|failed| failed.operation != "setACL").count();
+        let reached = self.created + self.replaced + self.kept + unwritten as u64;
         let (total, not_attempted) = (self.total, self.total - reached);
         let unknown = self.failed.iter().filter(|failed| failed.is_unknown).count();
         let text = || {

@@ -1,0 +1,70 @@
+//! Bounds the requests in flight by their number and by their bytes.
+
+use std::collections::VecDeque;
+
+const MAX_ZNODES: usize = 256;
+const MAX_BYTES: usize = 16 << 20;
+/// The length that is assumed for replies until the first one has arrived.
+const FIRST_REPLY_BYTES: usize = 1 << 20;
+
+/// The znodes whose replies are awaited, oldest first.
+pub struct Window<T> {
+    entries: VecDeque<(T, usize)>,
+    bytes: usize,
+    /// The length of a reply is unknown when its request is sent, so recent ones stand for it.
+    reply_bytes: usize,
+}
+
+impl<T> Window<T> {
+    pub fn for_writes() -> Self {
+        Self { entries: VecDeque::new(), bytes: 0, reply_bytes: 0 }
+    }
+
+    pub fn for_reads() -> Self {
+        Self { reply_bytes: FIRST_REPLY_BYTES, ..Self::for_writes() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.entries.len() >= MAX_ZNODES || self.bytes >= MAX_BYTES
+    }
+
+    /// Adds a znode that holds `bytes` of data. Its reply is expected to be at least as long.
+    pub fn push(&mut self, entry: T, bytes: usize) {
+        let bytes = bytes + bytes.max(self.reply_bytes);
+        self.bytes += bytes;
+        self.entries.push_back((entry, bytes));
+    }
+
+    pub fn pop(&mut self) -> Option<T> {
+        let (entry, bytes) = self.entries.pop_front()?;
+        self.bytes -= bytes;
+        Some(entry)
+    }
+
+    pub fn note_reply(&mut self, bytes: usize) {
+        self.reply_bytes = bytes.max(self.reply_bytes / 2);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_data_and_long_replies_narrow_the_window() {
+        for (bytes, reply_bytes, expected) in [(10, 100, 256), (1 << 20, 100, 8), (0, 2 << 20, 8)] {
+            let mut window = Window::for_reads();
+            (0..20).for_each(|_| window.note_reply(reply_bytes));
+            for _ in 0..2 {
+                while !window.is_full() {
+                    window.push((), bytes);
+                }
+                assert_eq!(std::iter::from_fn(|| window.pop()).count(), expected);
+            }
+        }
+    }
+}
