@@ -550,7 +550,8 @@ pub const OURS: &[Command] = &[
         ..command(
             "import",
             "Create an exported subtree again",
-            "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] file path",
+            "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] \
+             file path",
             &[
                 flag("f", "Replace data and ACL of znodes that are there"),
                 MASKED,

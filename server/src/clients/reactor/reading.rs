@@ -192,8 +192,8 @@ impl Reactor {
                     && !front.is_slice_over();
                 if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
-        // Only a multi-read may exceed `jute.maxbuffer`. Any other request is refused by its header,
-        // before the rest of it is buffered.
+        // Only a multi-read may exceed `jute.maxbuffer`. Any other request is refused by its
+        // header, before the rest of it is buffered.
         if max_frame > max_buffer
             && matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::More))
             && let Some((length, begun)) = input.prefix().split_first_chunk()

@@ -376,7 +376,8 @@ impl<'a> Plan<'a> {
                 let rewrite = match rewritten {
                     0 => String::new(),
                     _ => format!(
-                        " -f also writes the unchanged ones, so the import will report {} replaced.",
+                        " -f also writes the unchanged ones, so the import will report {} \
+                         replaced.",
                         replaced + rewritten
                     ),
                 };
