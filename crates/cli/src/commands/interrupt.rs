@@ -2,6 +2,7 @@
 //! exits. A second signal is not deferred.
 
 use crate::failure::Failure;
+use oxkeeper_kernel::process::ignores;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::{flag, low_level};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -16,7 +17,8 @@ struct Flags {
 /// Handlers cannot be removed again, so they take the default action while nothing is deferred.
 static FLAGS: LazyLock<Flags> = LazyLock::new(|| {
     let flags = Flags { is_fatal: Arc::new(AtomicBool::new(true)), received: Arc::default() };
-    for signal in [SIGINT, SIGTERM].into_iter().filter(|signal| !is_ignored(*signal)) {
+    // A shell starts background jobs with SIGINT ignored, and a handler would undo that.
+    for signal in [SIGINT, SIGTERM].into_iter().filter(|signal| !ignores(*signal)) {
         // Actions run in this order. If the first cannot be registered, the signal stays fatal.
         let _ = flag::register_conditional_default(signal, flags.is_fatal.clone())
             .and_then(|_| flag::register(signal, flags.is_fatal.clone()))
@@ -24,14 +26,6 @@ static FLAGS: LazyLock<Flags> = LazyLock::new(|| {
     }
     flags
 });
-
-/// A shell starts background jobs with SIGINT ignored, and a handler would undo that.
-fn is_ignored(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
-}
 
 /// Signals are deferred while this exists. Dropping it lets one that has arrived kill the process,
 /// so that a script does not continue with its next command.
