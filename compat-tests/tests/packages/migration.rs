@@ -65,14 +65,17 @@ impl Machine {
             dpkg-deb -x oxkeeper-bin_*.deb client; useradd --system hadoop",
         );
         root.boot(Network::Own);
+        Self { root, writes: Cell::new(0) }
+    }
+
+    fn start_other_members(&self) {
         for id in [2, 3] {
-            root.must(&format!(
+            self.root.must(&format!(
                 "mkdir /var/tmp/{id}; cd /var/tmp/{id}; echo {id} >myid
                 printf '{ENSEMBLE}\ndataDir=/var/tmp/{id}\nclientPort=218{id}\n' >zoo.cfg
                 systemd-run --unit=member{id} {JAVA} /var/tmp/{id}/zoo.cfg"
             ));
         }
-        Self { root, writes: Cell::new(0) }
     }
 
     #[track_caller]
@@ -281,6 +284,7 @@ fn a_member_is_migrated_and_rolled_back() {
     let machine = Machine::boot();
     machine.install_without_zookeeper(&APT, "true");
     machine.install_without_zookeeper(&RPM, "systemctl enable --now zookeeper");
+    machine.start_other_members();
     machine.migrate_from_a_tarball(&APT, "/var/lib/zookeeper");
     machine.migrate_from_a_tarball(&APT, "/usr/local/zookeeper/data");
     machine.migrate_from_a_tarball(&RPM, "/var/lib/zookeeper");
