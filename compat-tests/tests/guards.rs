@@ -354,6 +354,8 @@ fn a_bad_inquiry_is_answered_and_the_connection_goes_on() {
 fn old_data_needs_the_acl_of_its_time_and_todays() {
     let (options, port) = with_admin();
     let (_server, mut client) = start(&options);
+    // History names no identity for a write in the millisecond of its authentication.
+    std::thread::sleep(std::time::Duration::from_millis(20));
     let (private, open) = ([acl(31, "auth", "")], [acl(31, "world", "anyone")]);
     for request in [
         request::create_as(op::CREATE, "/a", Some(b"old secret"), &private, 0),
@@ -525,6 +527,8 @@ fn lists_do_not_name_what_a_deleted_parent_hid() {
     assert!(!overview.to_string().contains("customer"), "{overview}");
     assert!(!overview["busiest"].to_string().contains("vault"), "{overview}");
     assert!(!text("largest", &[]).contains("/big"));
+    client.ask("owner", &request::create("/vault", "open"));
+    assert!(!text("overview", &[]).contains("customer"));
 }
 
 #[test]
