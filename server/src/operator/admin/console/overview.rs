@@ -47,12 +47,12 @@ pub fn overview(
     let quorum = attached.quorum();
     // `gather` holds locks, so the tree is asked before.
     let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MOST_BUSY_PATHS);
-    busy_paths.retain(|busy| guard::may_see(attached, ids, &busy.path));
+    let sees_all = passes_every_acl(&services.schemes, ids);
+    let may_see = |path: &str| sees_all || guard::may_see_existing(attached, ids, path);
+    busy_paths.retain(|busy| may_see(&busy.path));
     let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
     busy_paths.retain(|busy| busy.reads + busy.writes >= least);
-    let sees_all = passes_every_acl(&services.schemes, ids);
-    let busiest =
-        busiest(&reading, |path| sees_all || guard::may_see_existing(attached, ids, path));
+    let busiest = busiest(&reading, may_see);
     // Both sizes are those of the same directory if there is only one.
     let has_two_directories = services.config.data_dir != services.config.data_log_dir;
     attached.views.gather(needs, |view| Overview {
