@@ -155,8 +155,9 @@ impl Known {
         let latest_ms = time_ms.saturating_add(ROUNDING_MS);
         let begun = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[begun.checked_sub(1)?];
-        let is_open =
-            connection.end_ms.map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms);
+        // Rounding can also put a transaction one millisecond after the end of its connection.
+        let is_open = (connection.end_ms)
+            .map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms.saturating_add(1));
         // An identity of the same millisecond may have been added after the transaction.
         let proved = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
         let (_, client) = proved.unwrap_or(&connection.clients[0]);
@@ -198,7 +199,8 @@ mod tests {
             (150, Some(&anonymous)),
             (151, Some(&alice)),
             (200, Some(&alice)),
-            (201, None),
+            (201, Some(&alice)),
+            (202, None),
             (350, Some(&anonymous)),
             (420, Some(&other)),
             (900, Some(&other)),
