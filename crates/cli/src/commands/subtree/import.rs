@@ -21,7 +21,7 @@ use std::fs::{self, File};
 use std::io;
 
 /// Exit code of an import that could not restore all counters of sequential znodes.
-const EXIT_NUMBERS_BEGIN_ANEW: u8 = 3;
+const EXIT_COUNTERS_BEHIND: u8 = 3;
 
 type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
 
@@ -93,7 +93,7 @@ fn restore_counters(
     let restored = sequences.restore(context, max_children, interrupt);
     let behind = restored.map_err(|failure| report.print_incomplete(context, failure))?;
     report.print(context, &behind);
-    if behind.is_empty() { Ok(()) } else { Err(numbers_begin_anew(&behind)) }
+    if behind.is_empty() { Ok(()) } else { Err(counters_behind(&behind)) }
 }
 
 /// A valid export, which can be read several times.
@@ -178,9 +178,9 @@ fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
     }
 }
 
-fn numbers_begin_anew(behind: &[Behind]) -> Failure {
+fn counters_behind(behind: &[Behind]) -> Failure {
     let mut message =
-        "All znodes are there, but sequence numbers begin anew below these:".to_owned();
+        "All znodes are there, but these sequence counters were not restored:".to_owned();
     for Behind { path, next, wanted, error } in behind.iter().take(MAX_NAMED) {
         let reason =
             error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
@@ -191,9 +191,9 @@ fn numbers_begin_anew(behind: &[Behind]) -> Failure {
         message += &format!("\n  and {} more", behind.len() - MAX_NAMED);
     }
     if behind.iter().any(|behind| behind.error.is_none()) {
-        message += "\n`import -f -s` carries them on, however long that takes";
+        message += "\n`import -f -s` restores them, however long that takes";
     }
-    Failure::Refused { message, exit_code: EXIT_NUMBERS_BEGIN_ANEW, error: None }
+    Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
 }
 
 struct Importer<'a> {

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// Bounds on the lists in answers.
-const MOST_CONNECTIONS: usize = 500;
-const MOST_WATCHED_PATHS: usize = 200;
+const MAX_CONNECTIONS: usize = 500;
+const MAX_WATCHED_PATHS: usize = 200;
 const MOST_NAMESPACES: usize = 20;
 const MOST_BUSY_PATHS: usize = 20;
 /// Paths with less than this part of the requests of the busiest one are not listed.
@@ -122,7 +122,7 @@ fn connections(all: &[ConnectionView], only_from: Option<IpAddr>) -> Vec<Connect
     let mut shown: Vec<_> = all.iter().collect();
     shown.retain(|view| only_from.is_none_or(|own| own == view.address.ip().to_canonical()));
     // If there are too many, those with the most requests.
-    if shown.len() > MOST_CONNECTIONS {
+    if shown.len() > MAX_CONNECTIONS {
         shown.sort_by_key(|view| Reverse(view.received));
     }
     let connection = |view: &ConnectionView| {
@@ -139,7 +139,7 @@ fn connections(all: &[ConnectionView], only_from: Option<IpAddr>) -> Vec<Connect
             max_ms: session.map_or(0, |session| session.max_latency_ms),
         }
     };
-    shown.into_iter().take(MOST_CONNECTIONS).map(connection).collect()
+    shown.into_iter().take(MAX_CONNECTIONS).map(connection).collect()
 }
 
 fn latencies(summary: &SummaryReading) -> Latencies {
@@ -175,9 +175,9 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> 
 
 pub fn watches(attached: &Attached, ids: &[Identity]) -> Watches {
     // Some of them may be hidden from this caller.
-    let (paths, counts) = attached.views.most_watched(5 * MOST_WATCHED_PATHS);
+    let (paths, counts) = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
     let visible = counts.into_iter().filter(|(path, _)| guard::may_see(attached, ids, path));
     let rows =
-        visible.take(MOST_WATCHED_PATHS).map(|(path, watchers)| WatchedPath { path, watchers });
+        visible.take(MAX_WATCHED_PATHS).map(|(path, watchers)| WatchedPath { path, watchers });
     Watches { paths, watches: rows.collect() }
 }
