@@ -1,8 +1,8 @@
-//! What each client uses: the answer to `/api/clients` and to the word `clts`.
+//! Resource usage per client, for `/api/clients` and the four-letter command `clts`.
 //!
-//! The answer lists the heaviest connections by each [`Measure`], so that its reader can sort by
-//! any of them. Rates are computed here, since among thousands of connections one that has just
-//! become heavy would not be listed for its totals.
+//! The response lists the top connections by every [`Measure`], so that the caller can sort by any
+//! of them. Rates are computed on the server: ranked by totals, a client that has only just become
+//! busy would be hidden among thousands of others.
 
 use crate::four_letter::{ConnectionSession, ConnectionView};
 use oxkeeper_admin_api::Session;
@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// Connections that are listed for each measure, unless the question says otherwise.
+/// Default number of connections listed per measure.
 pub const USUAL_LIMIT: usize = 100;
 const MOST_ADDRESSES: usize = 20;
 /// Clients choose their identities, and the length of each.
@@ -29,9 +29,9 @@ const LEAST_SPAN_MS: u64 = 1000;
 pub struct Client {
     /// What `cons` shows of it.
     pub connection: ConnectionView,
-    /// Its address, and what the client has proven.
+    /// Its IP address and authenticated identities.
     pub identities: Identities,
-    /// Time that its reactor has worked for it, nanoseconds.
+    /// CPU time that its reactor has spent on it.
     pub processor_ns: u64,
     /// Bytes that it has sent to the server.
     pub bytes_in: u64,
@@ -50,7 +50,7 @@ pub struct Client {
 /// What clients are ranked by. The first four are rates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
-    /// Processor time.
+    /// CPU time.
     Cpu,
     /// Requests.
     Requests,
@@ -103,13 +103,13 @@ impl Default for Selection {
 #[non_exhaustive]
 pub enum BadParameter {
     /// `sort` names no [`Measure`].
-    #[error("sort is cpu, requests, in, out, unsent, watches or ephemerals")]
+    #[error("invalid sort: expected cpu, requests, in, out, unsent, watches or ephemerals")]
     Sort,
     /// `limit` is no number.
-    #[error("limit is a number of connections")]
+    #[error("invalid limit: expected a number of connections")]
     Limit,
     /// `session` is no session's id.
-    #[error("session is an id such as 0x100000a2b3c0001")]
+    #[error("invalid session: expected an id such as 0x100000a2b3c0001")]
     Session,
 }
 
@@ -145,7 +145,7 @@ struct Sample {
     totals: HashMap<(SocketAddr, SessionId), Totals>,
 }
 
-/// Remembers the totals at earlier questions, for the rates at the next one.
+/// Keeps the totals from earlier requests, to compute rates at the next one.
 #[derive(Default)]
 pub struct Rates {
     /// At least [`LEAST_SPAN_MS`] old, however often somebody asks.

@@ -1,8 +1,8 @@
-//! What operators see of a server: metrics, health, logs, four-letter words, the AdminServer, and
-//! the status of its service.
+//! Monitoring: metrics, health checks, logging, four-letter commands, the AdminServer and systemd
+//! notifications.
 //!
-//! The running server gathers plain views of its state, and this crate renders them. It knows
-//! neither the server's threads nor its locks, so every answer can be tested without a server.
+//! The server collects plain views of its state, and this crate renders them. It uses none of the
+//! server's threads or locks, so every response can be tested without a server.
 
 #![forbid(unsafe_code)]
 

@@ -68,13 +68,13 @@ pub fn start(options: &LogOptions) {
     }
     if let Some(error) = problem {
         log::warn!(
-            "The log file {} cannot be written, the log goes to standard error: {error}",
+            "Cannot write log file {}; logging to standard error: {error}",
             options.file.display()
         );
     }
 }
 
-/// Sets the level until the server ends; `None` restores that of the start.
+/// Overrides the log level; `None` restores the startup level.
 pub fn set_level(level: Option<LevelFilter>) {
     let Some(server_log) = LOG.get() else { return };
     server_log.level.store(level.map_or(UNSET, |level| level as usize), Ordering::Relaxed);

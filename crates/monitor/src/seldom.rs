@@ -1,4 +1,4 @@
-//! A [`LogLimiter`] that threads share, on the monotonic clock.
+//! A thread-safe [`LogLimiter`], which keeps a repeated warning from flooding the log.
 
 use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_base::unpoisoned;

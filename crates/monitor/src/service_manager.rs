@@ -37,7 +37,7 @@ impl Manager {
         match address.and_then(|address| Ok(Self { socket: UnixDatagram::unbound()?, address })) {
             Ok(manager) => Some(manager),
             Err(error) => {
-                warn!("NOTIFY_SOCKET cannot be used: {error}");
+                warn!("Cannot use NOTIFY_SOCKET: {error}");
                 None
             }
         }
@@ -45,7 +45,7 @@ impl Manager {
 
     fn send(&self, text: &str) {
         if let Err(error) = self.socket.send_to_addr(text.as_bytes(), &self.address) {
-            warn!("The service manager does not take {text:?}: {error}");
+            warn!("Cannot send {text:?} to systemd: {error}");
         }
     }
 }
@@ -60,7 +60,7 @@ pub fn reloading(monotonic: Duration) {
     tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", monotonic.as_micros()));
 }
 
-/// Notifies the service manager that the server goes on without the reload.
+/// Notifies the service manager that the reload was aborted and the server continues.
 pub fn not_reloaded() {
     tell("READY=1");
 }
@@ -74,16 +74,15 @@ fn tell(text: &str) {
 }
 
 /// Notifies the service manager that the server is ready, and, if it runs a watchdog, that the
-/// server is alive: each time `check` returns. If `check` blocks for good, the watchdog ends the
+/// server is alive: each time `check` returns. If `check` blocks forever, the watchdog kills the
 /// server.
 pub fn serving(status: &str, check: impl Fn() + Send + 'static) -> Notifier {
     begin(&format!("READY=1\nSTATUS={status}"), check)
 }
 
-/// Keeps the watchdog, which an earlier program of this process has started, content while the
-/// files are loaded.
+/// Keeps pinging the watchdog while the new binary loads its data during a reload.
 pub fn loading() -> Notifier {
-    // Reloads in quick succession must not put the first sign of life off for ever.
+    // Ping immediately, or a quick series of reloads could postpone the first ping forever.
     begin(if watchdog_interval().is_some() { "WATCHDOG=1" } else { "STATUS=Reloading" }, || ())
 }
 
@@ -107,7 +106,7 @@ fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
             }
         };
         if let Err(error) = thread::Builder::new().name("Watchdog".to_owned()).spawn(watch) {
-            warn!("The watchdog's thread cannot be started: {error}");
+            warn!("Cannot start the systemd watchdog thread: {error}");
         }
     }
     Notifier { manager: Some(manager), ended }

@@ -1,7 +1,7 @@
-//! The commands under `/commands`, with the fields that ZooKeeper 3.9.6 prints, and
-//! `shed_connections` of 3.10.
+//! The AdminServer's `/commands`: those of ZooKeeper 3.9.6, plus `shed_connections` from 3.10.
 //!
-//! The runtime carries out what a command does beside printing, and checks the permissions.
+//! This module lists the commands and the data that each one prints. The server crate checks
+//! permissions and performs their side effects.
 
 use oxkeeper_proto::Zxid;
 

@@ -1,10 +1,10 @@
-//! A small HTTP/1.1 server: connections, with TLS or without, limits, deadlines, and the framing of
-//! requests and answers. A [`Handler`] answers the requests.
+//! A small HTTP/1.1 server with optional TLS. It enforces limits and timeouts, and passes requests
+//! to a [`Handler`].
 //!
-//! Each connection has a thread, and there are at most [`MOST_CONNECTIONS`], or fewer if
-//! descriptors are scarce. A new connection replaces the slowest one (`places`). The head of a
-//! request has `HEAD_TIME` in all, and bodies and answers have a minimum rate. If the system has no
-//! thread for us, the accepting thread answers requests itself, so that health checks still work.
+//! Each connection has a thread. There are at most [`MOST_CONNECTIONS`], fewer when file
+//! descriptors are scarce; at the limit, a new connection evicts the slowest one. Request headers
+//! must arrive within `HEAD_TIME`, and bodies have a minimum transfer rate. If a thread cannot be
+//! spawned, the accepting thread serves the request, so that health probes still work.
 
 pub mod pause;
 mod places;
@@ -30,18 +30,18 @@ use oxkeeper_tls::{Certificate, Context, Phase, PortMode, Session};
 
 /// Operators, health checks and metrics need few connections.
 pub const MOST_CONNECTIONS: usize = 64;
-/// The longest head of a request. Jetty has 8 KB, too.
+/// Maximum size of the request line and headers.
 const LONGEST_HEAD_BYTES: usize = 16 << 10;
-/// The most fields of a head.
+/// Maximum number of request headers.
 const MOST_FIELDS: usize = 64;
 /// Limit for the head of a request, from its first byte on.
 const HEAD_TIME: Duration = Duration::from_secs(10);
 /// Limit for a body, unless the handler allows more.
 const BODY_TIME: Duration = Duration::from_secs(30);
-/// Limit for an answer. Longer answers have as much more time as this rate allows.
+/// Timeout for sending a response, extended by the time its body takes at the minimum rate.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
 const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
-/// A longer rest of an unread body ends the connection.
+/// If more than this remains of an unread body, the connection is closed instead of drained.
 const DRAINED_BYTES: usize = 64 << 10;
 /// Bytes of a file that are read and sent at once.
 const PIECE_BYTES: usize = 64 << 10;
@@ -61,7 +61,7 @@ pub struct Request {
     pub query: Vec<(String, String)>,
     /// Names in lower case, and values.
     fields: Vec<(String, String)>,
-    /// The address of the socket, never one from a field. A mapped IPv4 address is shown as IPv4.
+    /// The socket's peer address, never taken from a header. IPv4-mapped addresses appear as IPv4.
     pub peer: SocketAddr,
     /// The client's certificate, which the port's trust store knows.
     pub certificate: Option<Certificate>,
@@ -90,7 +90,7 @@ pub enum Content {
     File(File, u64),
 }
 
-/// An answer. `Date`, `Content-Length` and the fields for security are added to it.
+/// A response. `Date`, `Content-Length` and the security headers are added when it is sent.
 #[derive(Debug)]
 pub struct Response {
     /// The status code.
@@ -195,7 +195,7 @@ pub fn serve(
             Err(error) => {
                 // Most likely there are no free descriptors, which only time can change.
                 if let Some(more) = no_connection.allow() {
-                    warn!("HTTP: no connection can be taken: {error}{more}");
+                    warn!("Cannot accept an HTTP connection: {error}{more}");
                 }
                 std::thread::sleep(Duration::from_millis(50));
                 continue;
@@ -219,10 +219,7 @@ pub fn serve(
             .spawn(move || of_thread.serve(idle_time, MOST_REQUESTS));
         if let Err(error) = spawned {
             if let Some(more) = no_thread.allow() {
-                warn!(
-                    "HTTP: no thread for a connection, requests are answered one by one: \
-                     {error}{more}"
-                );
+                warn!("Cannot start an HTTP thread; serving requests one at a time: {error}{more}");
             }
             connection.serve(idle_time.min(HURRIED_TIME), 1);
         }
@@ -255,7 +252,7 @@ impl Connection {
             place: &self.place,
         };
         if let Err(error) = converse(&mut wire, self, most_requests) {
-            debug!("HTTP: the connection of {} ends: {error}", self.peer);
+            debug!("HTTP connection from {} closed: {error}", self.peer);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The page `/metrics`, on the port of the Prometheus provider and on that of the AdminServer.
+//! Renders `/metrics`, which both the Prometheus port and the AdminServer serve.
 
 use crate::admin::http::{Request, Response};
 use crate::metrics::{Family, prometheus};

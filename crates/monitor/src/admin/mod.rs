@@ -1,12 +1,12 @@
-//! The AdminServer: what is served over HTTP, and how.
+//! The AdminServer's HTTP transport and response rendering.
 //!
-//! - `http`: connections, limits, deadlines.
-//! - `commands`: which commands there are, and the views that they print.
-//! - `responses`: the response of each command.
-//! - `page`, `metrics_page`: the console's page, and `/metrics`.
-//! - `rate_limiter`: how often something expensive may be asked for.
+//! - `http`: connections, limits and timeouts.
+//! - `commands`: the list of commands and the data that they print.
+//! - `responses`: the JSON response of each command.
+//! - `page`, `metrics_page`: the web console and `/metrics`.
+//! - `rate_limiter`: limits expensive requests.
 //!
-//! The server's `operator::admin` runs the thread and gathers the views.
+//! The server crate runs the thread and collects the data.
 
 pub mod commands;
 pub mod http;

@@ -1,4 +1,5 @@
-//! The console's page: one file in the binary, with a policy that lets nothing else run in it.
+//! Serves the web console, a single HTML file embedded in the binary. Its Content-Security-Policy
+//! allows only the page's own script and style, identified by their hashes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! Limits how often an operator may ask for something expensive.
+//! A sliding-window rate limiter for expensive admin requests, such as snapshot and restore.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

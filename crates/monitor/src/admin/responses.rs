@@ -1,4 +1,5 @@
-//! Turns an [`AdminView`] into the response of a command.
+//! Renders an [`AdminView`] as the JSON response of an AdminServer command, with ZooKeeper's
+//! fields.
 
 use super::commands::{AdminCommand, AdminView, MemberView, ObserverView, QuorumView};
 use crate::four_letter::{

@@ -1,8 +1,9 @@
-//! The answer to `envi`: ZooKeeper's eighteen keys about the process and the machine, in its order.
+//! Collects the output of `envi`: ZooKeeper's eighteen keys about the process and host, in its
+//! order.
 //!
-//! Scripts look up keys by name, so all are there. What only a JVM has is `<NA>`, which ZooKeeper
-//! prints for unset properties, too. Scripts compute used = total - free memory: total and max are
-//! the memory that the process may use, and free is that without the resident set.
+//! All keys are present because scripts look them up by name. JVM-only values are `<NA>`, as
+//! ZooKeeper prints for unset properties. Scripts compute used memory as total minus free, so total
+//! and max are the process's memory limit, and free is that limit minus the resident set.
 
 use oxkeeper_kernel::{process, resources};
 use std::ffi::CStr;

@@ -1,7 +1,7 @@
-//! The answers to four-letter words, which are those of ZooKeeper 3.9.6.
+//! Responses to four-letter commands, compatible with ZooKeeper 3.9.6.
 //!
-//! The runtime gathers the data of an answer (`view`), which `render` prints. It also reads the
-//! words from the sockets, and carries out `srst`, `crst` and `stmk`.
+//! The server crate reads the command from the socket, performs the side effects of `srst`, `crst`
+//! and `stmk`, and collects the data (`view`). `render` formats it.
 
 pub mod environment;
 pub mod render;

@@ -1,7 +1,7 @@
-//! Prints the answers to four-letter words, which are those of ZooKeeper 3.9.6.
+//! Formats the responses to four-letter commands as ZooKeeper 3.9.6 does.
 //!
-//! Paths are printed as [`Field`]s: that of a watch or of a failed request may contain any
-//! character.
+//! Paths are escaped with [`Field`], because the path of a watch or a failed request can contain
+//! any character.
 
 use std::fmt::{self, Write};
 
@@ -64,7 +64,8 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
             .digests
             .iter()
             .try_for_each(|entry| writeln!(out, "{:x}: {}", entry.zxid, entry.digest)),
-        // The runtime answers whether the leader was asked, and has the rates of the clients.
+        // The server crate renders these: it knows the leadership transfer's result and the client
+        // rates.
         Command::Rqld | Command::Ydld | Command::Clts => Ok(()),
         Command::Isro => out.write_str(if view.mode == Mode::ReadOnly { "ro" } else { "rw" }),
         Command::Mntr => monitor(view, out),

@@ -1,5 +1,5 @@
-//! The data of an answer to a four-letter word. The runtime gathers the parts in
-//! [`super::Command::needs`].
+//! The server state that four-letter commands print. The server collects only the parts that
+//! [`super::Command::needs`] lists.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use oxkeeper_config::ServerConfig;
 /// The trace mask of a fresh server: client requests, server packets, sessions, warnings.
 pub const TRACE_MASK_DEFAULT: i64 = 0x132;
 
-/// The data of all words.
+/// The data for all four-letter commands.
 #[derive(Default)]
 pub struct ServerView<'a> {
     /// Whether the server answers requests. If not, most words answer with one line that says so.
@@ -75,7 +75,7 @@ pub struct ServerView<'a> {
 /// The role, as `srvr` and `mntr` print it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// Alone.
+    /// Not part of an ensemble.
     #[default]
     Standalone,
     /// Leads an ensemble.

@@ -1,4 +1,5 @@
-//! The rules: which facts are a finding, how bad it is, and what to do.
+//! The health checks. Turns [`Facts`] about the server into findings, each with a severity, a
+//! description and a remedy, and tracks how long each problem has lasted.
 
 mod joining;
 mod limits;
@@ -15,43 +16,42 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// What to do about a member's certificate that does not name its host.
-pub const MISFIT_REMEDY: &str = "issue it again with this host in its subjectAltName, then set \
-                                 ssl.quorum.hostnameVerification=true: ZooKeeper 3.9.6 refuses \
-                                 it. ssl.quorum.hostnameVerification=false accepts every \
-                                 certificate that the trust store trusts";
+pub const MISFIT_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
+                                 3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
+                                 To accept any trusted certificate instead, set \
+                                 ssl.quorum.hostnameVerification=false";
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
 pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
-    format!("the certificate {subject:?} of the member at {host} does not name that host")
+    format!("certificate {subject:?} of the server at {host} does not match that hostname")
 }
 
 /// What to do about a standalone server on a member's files.
-pub const MEMBER_FILES_REMEDY: &str = "if its ensemble still exists, stop this server: its writes \
-                                       are not replicated (docs/troubleshooting.md#split-brain). \
-                                       Otherwise delete the file myid and reload the server";
+pub const MEMBER_FILES_REMEDY: &str = "if the ensemble still exists, stop this server: its writes \
+                                       are not replicated (docs/runbooks/split-brain.md). \
+                                       Otherwise delete the myid file and reload the server";
 
 /// Says that a standalone server has the files of this member.
 #[must_use]
 pub fn member_files_text(my_id: i64) -> String {
-    format!("the server is standalone, but its data directory is that of ensemble member {my_id}")
+    format!("the server runs standalone on the data directory of ensemble member {my_id}")
 }
 
-/// Silence of a member, a wait for its acknowledgement, and time without a leader that are normal.
-/// Two ticks if that is longer.
+/// Grace period before a silent server, a late ACK or a missing leader is reported. Two ticks apply
+/// if that is longer.
 const PATIENCE_MS: u64 = 3_000;
-/// An election, a sync of the log, or a turn of a reactor that takes longer is critical.
+/// An election, fsync or event loop iteration that takes longer is critical.
 pub(super) const LONG_MS: u64 = 10_000;
-/// A member without a leader asks for one at least once in this time.
+/// Maximum interval between the election notifications of a LOOKING server.
 const ASKS_AGAIN_MS: u64 = 70_000;
-/// A server that has just been started takes so long to connect to those that run.
+/// Time that a newly started server needs to connect to its peers.
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
 const SYNCS_LAST_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
-/// A transaction may take so long to come here, so a clock may be that far ahead without being
-/// noticed.
+/// Assumed maximum replication delay. A clock that is ahead by less cannot be detected.
 const LONGEST_WAY_MS: i64 = 10_000;
 /// A transaction from the future by so much proves that the clocks differ.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
@@ -106,7 +106,7 @@ impl Draft {
     }
 }
 
-/// Returns whether the server is well.
+/// Runs all health checks.
 #[must_use]
 pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     let now = facts.now;
@@ -308,7 +308,7 @@ fn presence(
     let is_uninformed = !ensemble.config.is_voter(ensemble.me)
         && (facts.service.is_serving || waited_ms(facts, facts.service.since_ms) <= patience_ms);
     match contact {
-        // The link to it is the better witness.
+        // The quorum connection is better evidence than the election connection.
         _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
         Some(contact) if !contact.is_connected && is_uninformed => (Presence::Unknown, None),
         Some(contact) if !contact.is_connected => (Presence::Missing, Some(contact.changed_ms)),
@@ -322,7 +322,7 @@ fn presence(
                 false => (Presence::Joining, None),
             }
         }
-        // A process that stands still keeps its connections, and answers no election.
+        // A paused process keeps its connections open but sends no votes.
         Some(contact) if is_electing && is_voter => {
             let is_silent =
                 contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
@@ -352,14 +352,15 @@ fn behind(learner: &LearnerView, last_proposed: Zxid) -> u64 {
     }
 }
 
-/// Compares the voters. Another version is on its way to one of both sides.
+/// Compares the voter sets. `None` while the versions differ, since a reconfig is still
+/// propagating.
 fn agrees(contact: &Contact, ensemble: &EnsembleFacts) -> Option<bool> {
     let (version, voters) = contact.voters.as_ref()?;
     (*version == ensemble.config.version)
         .then(|| voters.iter().copied().eq(ensemble.config.voters()))
 }
 
-/// Finds that writes do not complete: by what this server sees of its own, or by the leader's word.
+/// Detects stalled writes, from this server's pending writes or from the leader's report.
 fn writes(facts: &Facts) -> Option<Draft> {
     let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
     // The leader, which looks twice in a tick, notices a stall within the same time.
@@ -373,17 +374,18 @@ fn writes(facts: &Facts) -> Option<Draft> {
         return None;
     }
     let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
-        None => "look at the disk of the transaction log".to_owned(),
+        None => "check the transaction log disk".to_owned(),
         Some((Role::Following | Role::Observing, Some(leader))) => format!(
-            "a quorum has to write the transaction log: ask server {leader} for its health, which \
-             names the members that are missing, full or slow"
+            "commits need a quorum: check the health of server {leader}, which lists servers that \
+             are down, slow or out of disk space"
         ),
-        Some(_) => "a quorum has to write the transaction log: start the members that are \
-                    missing, and look at the disks of this one and of those that are behind"
-            .to_owned(),
+        Some(_) => {
+            "commits need a quorum: start any stopped servers, and check the disks of this server \
+             and of lagging followers"
+                .to_owned()
+        }
     };
-    let draft =
-        Draft::new(Kind::WritesStalled, Severity::Critical, "writes do not complete", remedy);
+    let draft = Draft::new(Kind::WritesStalled, Severity::Critical, "writes are stalled", remedy);
     Some(Draft { since_ms, ..draft })
 }
 
@@ -391,12 +393,12 @@ fn reactors(facts: &Facts) -> Option<Draft> {
     let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.awake_since_ms)))
         .filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
     let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-    let remedy = "see whether the server's log can be written; kill -3 shows what the threads \
-                  wait for; restart the server if it lasts";
+    let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
+                  the server if this persists";
     let draft = Draft::new(
         Kind::ReactorStalled,
         severity,
-        "a reactor takes no turns, so its clients get no answers",
+        "a client I/O thread (reactor) is stalled and its clients get no responses",
         remedy,
     );
     Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
@@ -422,11 +424,15 @@ fn files(facts: &Facts) -> Option<Draft> {
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
     let lost = format!("a restart would lose data: {what}");
     let (severity, what, remedy) = match repair {
-        Repair::Running => (Severity::Critical, lost, "wait for the snapshot".to_owned()),
+        Repair::Running => {
+            (Severity::Critical, lost, "wait for the repair snapshot to finish".to_owned())
+        }
         Repair::Failed(reason) => (
             Severity::Critical,
             lost,
-            format!("the repair failed ({reason}). Correct that; the server retries by itself"),
+            format!(
+                "the repair failed ({reason}). Fix the cause; the server retries automatically"
+            ),
         ),
         Repair::Done => (
             Severity::Warning,
@@ -440,7 +446,7 @@ fn files(facts: &Facts) -> Option<Draft> {
 fn disk(facts: &Facts) -> Vec<Draft> {
     let mut drafts = Vec::from_iter(files(facts));
     if let Some(since_ms) = facts.disk_full_since_ms {
-        let remedy = "make room on the disk of dataLogDir; the server goes on by itself";
+        let remedy = "free space in dataLogDir; writes resume automatically";
         drafts.push(
             Draft::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy)
                 .since(since_ms),
@@ -448,18 +454,18 @@ fn disk(facts: &Facts) -> Vec<Draft> {
     }
     let syncs = &facts.syncs;
     let running_ms = syncs.running_since_ms.map_or(0, |since_ms| waited_ms(facts, since_ms));
-    let remedy = "find out what else uses the disk, or give the log a disk of its own (dataLogDir)";
+    let remedy = "check for other I/O on the disk, or move dataLogDir to a dedicated disk";
     if running_ms > syncs.threshold_ms {
         let severity = if running_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
-        let what = "a sync of the transaction log has not ended";
+        let what = "an fsync of the transaction log is still running";
         let since_ms = facts.now.mono_ms - running_ms;
         drafts.push(Draft::new(Kind::SlowSyncs, severity, what, remedy).since(since_ms));
     } else if syncs.slow > 0 && age_ms(facts, syncs.last_ms) < SYNCS_LAST_MS {
         let what = match syncs.slow {
-            1 => format!("a sync of the transaction log took {}", duration(syncs.longest_ms)),
+            1 => format!("an fsync of the transaction log took {}", duration(syncs.longest_ms)),
             many => {
                 format!(
-                    "{many} syncs of the transaction log took up to {}",
+                    "{many} fsyncs of the transaction log took up to {}",
                     duration(syncs.longest_ms)
                 )
             }
@@ -473,7 +479,7 @@ fn disk(facts: &Facts) -> Vec<Draft> {
 
 fn clock(facts: &Facts) -> Option<Draft> {
     let draft = |what: String| {
-        Draft::new(Kind::Clock, Severity::Warning, what, "let NTP set the clocks of all members")
+        Draft::new(Kind::Clock, Severity::Warning, what, "synchronise all server clocks with NTP")
     };
     // Tools for clocks show offsets in seconds.
     let seconds = |ms: i64| match ms.unsigned_abs() {
@@ -522,11 +528,12 @@ fn terms(facts: &Facts) -> Option<Draft> {
     let first_ms =
         *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
     let what = format!(
-        "this member has had a new leader {} times in {} minutes",
+        "the leader has changed {} times in {} minutes",
         recent.len(),
         TERMS_PERIOD_MS / 60_000
     );
-    let remedy = "look at the leader's machine, disk and network; the logs say why each term ended";
+    let remedy =
+        "check the leader's host, disk and network; the logs give the reason for each election";
     Some(Draft::new(Kind::Elections, Severity::Warning, what, remedy).since(first_ms))
 }
 
@@ -537,11 +544,11 @@ fn absence(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> Dr
     let asks =
         ensemble.applicants.get(&sid).is_some_and(|one| age_ms(facts, one.last_ms) < ASKS_AGAIN_MS);
     if ensemble.role == Role::Leading && is_connected && asks {
-        let what = format!("server {sid} runs, but stays outside");
-        let remedy = "ask that server for its health, which says why and what to do";
+        let what = format!("server {sid} is running but cannot join the ensemble");
+        let remedy = "check that server's health for the cause and the fix";
         return Draft::new(Kind::MemberOutside, Severity::Warning, what, remedy);
     }
-    let remedy = format!("start it, or repair the network to {address}");
+    let remedy = format!("start it, or check the network connection to {address}");
     Draft::new(Kind::MemberMissing, Severity::Warning, format!("server {sid} is missing"), remedy)
 }
 
@@ -579,24 +586,24 @@ fn others(
                 Kind::MemberBehind,
                 Severity::Warning,
                 what,
-                "look at its disk: it may be full or slow",
+                "check whether its disk is full or slow",
             );
             drafts.push(draft.of(sid).since(since_ms));
         }
         if ensemble.config.members[&sid].addresses.iter().all(MemberAddress::is_wildcard) {
             let what = format!(
-                "no address of server {sid} is known but the wildcard {address}, so it cannot be \
-                 reached on another machine"
+                "server {sid} has only the wildcard address {address}, which other hosts cannot \
+                 reach"
             );
             let remedy = format!(
-                "write its real address into server.{sid}, with reconfig if reconfigEnabled is set"
+                "set its real address in server.{sid} (use reconfig if reconfigEnabled is set)"
             );
             drafts.push(Draft::new(Kind::MemberAddress, Severity::Warning, what, remedy).of(sid));
         }
         if member.agrees == Some(false) {
-            let what = format!("the configuration of server {sid} has other voters");
+            let what = format!("server {sid} is configured with a different set of voters");
             let remedy =
-                "give all members the same server.N lines, and restart those that were wrong";
+                "use the same server.N lines on all servers, and restart the ones you change";
             drafts.push(Draft::new(Kind::MemberDiffers, Severity::Warning, what, remedy).of(sid));
         }
     }
@@ -855,7 +862,7 @@ mod tests {
         let health = assess(&missing, &mut Past::default());
         assert_eq!((health.findings[0].since_ms, health.missing()), (NOW.wall_ms - 20_000, 1));
         assert!(
-            health.summary().starts_with("leader, but server 2 is missing since "),
+            health.summary().starts_with("leader, but server 2 is missing (since "),
             "{}",
             health.summary()
         );
@@ -910,7 +917,7 @@ mod tests {
         assert!(
             health
                 .summary()
-                .starts_with("not serving: no quorum: servers 2 and 3 are missing since "),
+                .starts_with("not serving: no quorum: servers 2 and 3 are missing (since "),
             "{}",
             health.summary()
         );

@@ -1,14 +1,14 @@
-//! Judges what TLS handshakes depend on: certificates, revocation lists, and their files.
+//! Health checks for TLS certificates and CRLs: expiry, and files that fail to reload.
 //!
-//! Dates are judged by the share of the life that is left, since certificates live for hours as
-//! well as for decades.
+//! Expiry thresholds are fractions of the validity period, because certificates are issued for
+//! anything from hours to decades.
 
 use super::Severity;
 use oxkeeper_tls::{Cause, Date, Lifetime, OptionError, Part};
 
 const DAY: i64 = 86_400;
 
-/// A part of a life, and the most seconds that it may stand for.
+/// A fraction of the validity period, with a cap in seconds.
 struct Share {
     one_of: i64,
     longest: i64,
@@ -18,13 +18,13 @@ struct Share {
 /// means that they have failed.
 const WARNING: Share = Share { one_of: 6, longest: 90 * DAY };
 const CRITICAL: Share = Share { one_of: 50, longest: 7 * DAY };
-/// Authorities publish the next list only shortly before it is due.
+/// CAs publish the next CRL only shortly before it is due.
 const LIST_WARNING: Share = Share { one_of: 12, longest: 30 * DAY };
 
 /// What the handshakes of one kind of port depend on.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// What they are for, for instance `the port for clients`.
+    /// What they are used for, such as the client port.
     pub purpose: &'static str,
     /// The dates of what is in use.
     pub lifetimes: Vec<Lifetime>,
@@ -70,24 +70,23 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
     let is_within = |share: Share| ends - now < ((ends - begins) / share.one_of).min(share.longest);
     if part == Part::RevocationList {
         let (severity, state) = match now > ends {
-            true => (Severity::Critical, "is out of date"),
-            false if is_within(LIST_WARNING) => (Severity::Warning, "is nearly out of date"),
+            true => (Severity::Critical, "has expired"),
+            false if is_within(LIST_WARNING) => (Severity::Warning, "expires soon"),
             false => return None,
         };
-        let what = format!(
-            "a revocation list of {purpose} in {name} {state} (next update on {})",
-            Date(ends)
-        );
-        let remedy = "write a newer list into the file; until then, later revocations are unknown";
+        let what =
+            format!("a CRL for {purpose} in {name} {state} (next update due {})", Date(ends));
+        let remedy =
+            "replace it with a current CRL; until then, newly revoked certificates are accepted";
         return Some(Concern { severity, subject: name.clone(), what, remedy });
     }
     let (severity, state) = if now < begins {
-        (Severity::Critical, format!("is not valid yet (it begins on {})", Date(begins)))
+        (Severity::Critical, format!("is not yet valid (valid from {})", Date(begins)))
     } else if now > ends {
-        (Severity::Critical, format!("has ended (on {})", Date(ends)))
+        (Severity::Critical, format!("expired on {}", Date(ends)))
     } else if is_within(WARNING) {
         let severity = if is_within(CRITICAL) { Severity::Critical } else { Severity::Warning };
-        (severity, format!("is near its end (on {})", Date(ends)))
+        (severity, format!("expires soon, on {}", Date(ends)))
     } else {
         return None;
     };
@@ -95,32 +94,34 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
         Part::Own => (
             "certificate",
             Severity::Critical,
-            "renew it; changed files are read without a restart",
+            "renew it; changed files are reloaded without a restart",
         ),
         Part::Issuer => (
-            "issuer's certificate",
+            "CA certificate",
             Severity::Critical,
-            "put a newer chain into the key store, or remove this one if peers do not need it",
+            "put a renewed chain in the key store, or remove this certificate if peers do not \
+             need it",
         ),
-        // Oxkeeper and Java go on trusting it, but peers with OpenSSL or Go do not.
+        // Oxkeeper and Java still trust it, but peers with OpenSSL or Go do not.
         Part::Trusted | Part::RevocationList => (
             "trusted certificate",
             Severity::Warning,
             "renew it, also in the trust stores of peers, or remove it if it is not needed",
         ),
     };
-    let remedy =
-        if now < begins { "check the clocks of this machine and the issuer" } else { remedy };
-    let what = format!("the {noun} {name:?} of {purpose} {state}");
+    let remedy = if now < begins { "check the clocks of this host and the CA" } else { remedy };
+    let what = format!("the {noun} {name:?} for {purpose} {state}");
     Some(Concern { severity: severity.min(worst), subject: name.clone(), what, remedy })
 }
 
 fn of_file(problem: &OptionError) -> Concern {
     let (severity, remedy) = match problem.cause {
-        Cause::NotYetValid(_) => (Severity::Note, "it is taken into use when it becomes valid"),
-        _ => (Severity::Warning, "correct the file, which is tried again every few seconds"),
+        Cause::NotYetValid(_) => {
+            (Severity::Note, "it is loaded automatically when it becomes valid")
+        }
+        _ => (Severity::Warning, "fix the file; the server retries every few seconds"),
     };
-    let what = format!("a file cannot be used, and its earlier content stays in use ({problem})");
+    let what = format!("cannot reload a TLS file; still using its previous content ({problem})");
     Concern { severity, subject: problem.option.clone(), what, remedy }
 }
 
@@ -135,7 +136,7 @@ mod tests {
     fn credentials(part: Part, life: i64, left: i64) -> Credentials {
         let (begins, ends) = (NOW + left - life, NOW + left);
         let lifetimes = vec![Lifetime { part, name: "CN=zk".to_owned(), begins, ends }];
-        Credentials { purpose: "the port for clients", lifetimes, problems: Vec::new() }
+        Credentials { purpose: "the client port", lifetimes, problems: Vec::new() }
     }
 
     #[test]
@@ -181,8 +182,7 @@ mod tests {
         );
         assert_eq!(
             found[0].what,
-            "the certificate \"CN=zk\" of the port for clients has ended (on 2026-12-23 16:14:00 \
-             UTC)"
+            "the certificate \"CN=zk\" for the client port expired on 2026-12-23 16:14:00 UTC"
         );
         assert!(found[2].what.contains("not valid before 2026-12-23 16:15:08 UTC"), "{found:?}");
     }

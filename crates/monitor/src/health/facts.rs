@@ -1,5 +1,5 @@
-//! What the runtime knows at one moment. Times are in milliseconds of the monotonic clock, except
-//! for those of certificates.
+//! The input of the health checks: the server's state at one moment. Times are monotonic
+//! milliseconds, except for certificate dates.
 
 use super::Kind;
 use super::certificates::Credentials;
@@ -29,7 +29,7 @@ impl FileDamage {
     }
 }
 
-/// The state of the snapshot that replaces damaged files.
+/// The state of the snapshot that replaces corrupt files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Repair {
     /// It is being written.
@@ -40,7 +40,7 @@ pub enum Repair {
     Done,
 }
 
-/// Everything that decides whether a server is well.
+/// Everything that the health checks examine.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// The moment, on both clocks.
@@ -58,7 +58,7 @@ pub struct Facts {
     pub ensemble: Option<EnsembleFacts>,
     /// On a standalone server, the id of the member whose data directory it has.
     pub former_member: Option<i64>,
-    /// How long the reactor that is furthest behind has been in its present turn.
+    /// Duration so far of the longest event loop iteration in progress.
     pub longest_turn_ms: u64,
     /// Since when pending output has exceeded its memory budget.
     pub over_budget_since_ms: Option<u64>,
@@ -80,7 +80,7 @@ pub struct Facts {
     pub certificates: Vec<Credentials>,
     /// The certificates of members that do not name their hosts.
     pub misfits: Vec<Misfit>,
-    /// The protection that was asked for and is not in force.
+    /// Security settings that are configured but not enforced.
     pub dropped: Vec<Wish>,
     /// Those of [`super::keeper::MARKS`] that the tree has.
     pub keeper_marks: Vec<&'static str>,
@@ -112,7 +112,7 @@ pub struct EnsembleFacts {
     pub role: Role,
     /// The server that it learns from, or itself if it leads.
     pub leader: Option<Sid>,
-    /// The configuration in force, with real hosts in place of wildcards where they are known.
+    /// The active configuration, with real hosts in place of wildcards where they are known.
     pub config: Config,
     /// When something came in from that server last, if this one learns from it.
     pub leader_heard_ms: Option<u64>,
@@ -172,12 +172,12 @@ pub struct SyncFacts {
 pub struct ClockFacts {
     /// The last jump, forward or back, and when it was noticed.
     pub jump: Option<(i64, u64)>,
-    /// By how much this clock is ahead of the leader's, at most: the shortest way of a transaction
-    /// within the last minutes.
+    /// Upper bound on how far this clock is ahead of the leader's: the smallest apparent
+    /// replication delay of the last minutes.
     pub ahead_ms: Option<i64>,
 }
 
-/// Something of which there is only so much.
+/// A resource or protocol limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Limit {
     /// Bytes of a file system.

@@ -1,8 +1,8 @@
-//! The znodes by which ClickHouse recognises ClickHouse Keeper, and what is said about real ones.
+//! Warns about `/keeper` znodes that were copied from ClickHouse Keeper.
 //!
-//! ClickHouse believes them on any server. It then sends operations that the server does not
-//! answer as Keeper would, and repeats them for ever. This does not depend on
-//! `oxkeeper.clickhouse.enabled`.
+//! ClickHouse reads them to detect Keeper's protocol extensions. If they exist as real znodes, it
+//! sends operations that this server does not answer as Keeper would, and retries forever. This
+//! happens regardless of `oxkeeper.clickhouse.enabled`.
 
 use oxkeeper_proto::keeper::FLAGS_PATH;
 
@@ -10,13 +10,15 @@ use oxkeeper_proto::keeper::FLAGS_PATH;
 pub const MARKS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
 
 /// What to do about them.
-pub const REMEDY: &str = "delete what was copied from Keeper with `oxkeeper cli deleteall \
-                          /keeper`, and restart the ClickHouse servers that hang. \
-                          oxkeeper.clickhouse.enabled has no effect while /keeper/feature_flags \
-                          exists";
+pub const REMEDY: &str = "delete the copied znodes with `oxkeeper cli deleteall /keeper`, and \
+                          restart the ClickHouse servers that hang. oxkeeper.clickhouse.enabled \
+                          has no effect while /keeper/feature_flags exists";
 
 /// Says what is wrong with a tree that has these of [`MARKS`].
 #[must_use]
 pub fn text(marks: &[&str]) -> String {
-    format!("ClickHouse would hang, because the tree has Keeper's {}", marks.join(" and "))
+    format!(
+        "ClickHouse would hang because the tree contains {} from ClickHouse Keeper",
+        marks.join(" and ")
+    )
 }

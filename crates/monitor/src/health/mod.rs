@@ -1,16 +1,7 @@
-//! Whether the server is well: one value that probes, `status`, console and log all report.
+//! Server health, computed in one place so that probes, `status`, the console and the log agree.
 //!
-//! The runtime gathers [`Facts`], and [`assess`] turns them into a [`Health`].
-//!
-//! | module | content |
-//! |---|---|
-//! | `facts` | what the runtime knows at one moment |
-//! | `assess` | the rules: which facts are a finding, how bad it is, and what to do |
-//! | `certificates` | the rules for certificates, revocation lists and their files |
-//! | `keeper` | the znodes of a tree that was copied from ClickHouse Keeper |
-//! | `ports` | how the ports are protected |
-//! | `text` | the value as text and as JSON |
-//! | `units` | durations and sizes for people |
+//! The server collects [`Facts`], and [`assess`] turns them into a [`Health`]. Each health check
+//! that fails adds a [`Finding`] with a severity and a remedy.
 
 mod assess;
 pub mod certificates;
@@ -34,7 +25,7 @@ use oxkeeper_zab::Sid;
 
 macro_rules! kinds {
     ($($variant:ident $name:literal $meaning:literal;)*) => {
-        /// What can be wrong. The order is that of the findings of one severity.
+        /// The health checks. Findings of equal severity are listed in this order.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind { $(#[doc = $meaning] $variant,)* }
 
@@ -51,41 +42,46 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Stopping        "stopping"       "The server is being stopped.";
-    Starting        "starting"       "The server reads its files.";
-    FilesDamaged    "files-damaged"  "Files that a start needs were removed or corrupted while the server ran.";
-    DiskFull        "disk-full"      "There is no room for the transaction log.";
-    ReactorStalled  "reactor-stalled" "A thread that serves clients takes no turns.";
-    WritesStalled   "writes-stalled" "Writes do not complete.";
-    VoteWaits       "vote-waits"     "The member is new, and its vote waits for a missing voter.";
+    Stopping        "stopping"       "The server is shutting down.";
+    Starting        "starting"       "The server is loading its data.";
+    FilesDamaged    "files-damaged"  "Files needed for recovery were removed or corrupted while \
+                                      the server was running.";
+    DiskFull        "disk-full"      "The transaction log disk is full.";
+    ReactorStalled  "reactor-stalled" "A client I/O thread is stalled.";
+    WritesStalled   "writes-stalled" "Writes are stalled.";
+    VoteWaits       "vote-waits"     "This server is new, and withholds its vote while a voter is \
+                                      missing.";
     HistoryGap      "history-gap"    "The member has lost transactions, and has no vote.";
     VoteUncounted   "vote-uncounted" "A quorum needs a voter whose vote does not count.";
-    HistoryDiffers  "history-differs" "The leader lacks what is committed here.";
-    EpochPromised   "epoch-promised" "The member has promised a later epoch than the leader's.";
+    HistoryDiffers  "history-differs" "The leader lacks transactions that this server has \
+                                       committed.";
+    EpochPromised   "epoch-promised" "This server has accepted a later epoch than the leader's.";
     LeaderUnreachable "leader-unreachable" "The quorum port of the elected server does not answer.";
-    LinkRefused     "link-refused"   "The leader closes the links of this member.";
+    LinkRefused     "link-refused"   "The leader closes this server's quorum connections.";
     AddressDiffers  "address-differs" "A later configuration has this member at another address.";
-    AwaitingDisk    "awaiting-disk"  "The member cannot vote before its disk has caught up.";
+    AwaitingDisk    "awaiting-disk"  "This server cannot vote until its transaction log is \
+                                      flushed.";
     NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
     Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
     ReadOnly        "read-only"      "Without a leader, only clients that accept old data are served.";
     MemberFiles     "member-files"   "A standalone server runs on the data directory of an ensemble member.";
-    MemberMissing   "member-missing" "Another member is not heard of.";
-    MemberOutside   "member-outside" "Another member runs, and does not join the leader.";
+    MemberMissing   "member-missing" "Another server is unreachable.";
+    MemberOutside   "member-outside" "Another server is running but cannot join the ensemble.";
     MemberIncompatible "member-incompatible" "A member on ZooKeeper keeps failing to catch up with this leader.";
     MemberBehind    "member-behind"  "A follower does not acknowledge what the leader proposes.";
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
-    SlowSyncs       "slow-syncs"     "Syncs of the transaction log take long.";
+    SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
-    Certificate     "certificate"    "A certificate or revocation list is near its end or not valid, or its file cannot be used.";
-    CertificateHost "certificate-host" "The certificate of a member does not name its host.";
-    Protection      "protection"     "Protection was asked for, and is not in force.";
+    Certificate     "certificate"    "A certificate or CRL expires soon or is invalid, or its \
+                                      file cannot be loaded.";
+    CertificateHost "certificate-host" "A server's certificate does not match its hostname.";
+    Protection      "protection"     "A security setting is configured but not enforced.";
     KeeperZnodes    "keeper-znodes"  "The tree has znodes of ClickHouse Keeper, which make ClickHouse hang.";
     NewerData       "newer-data"     "The version in `oxkeeper.compatibleWith` cannot use the tree or the log.";
-    Elections       "elections"      "Leaders do not last.";
+    Elections       "elections"      "The leader changes frequently.";
     DiskLow         "disk-low"       "A disk is nearly full.";
     InodesLow       "inodes-low"     "A disk has few inodes left.";
     Memory          "memory"         "The memory of the container is nearly used up.";
@@ -102,7 +98,7 @@ kinds! {
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// It passes by itself.
+    /// Transient; needs no action.
     Note,
     /// Somebody should look at it: the next failure may stop the service.
     Warning,
@@ -124,7 +120,7 @@ pub enum Serving {
 /// The role, as people call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShownRole {
-    /// Alone.
+    /// Not part of an ensemble.
     Standalone,
     /// Leads, or is about to.
     Leader,
@@ -138,7 +134,7 @@ pub enum ShownRole {
     Looking,
 }
 
-/// Something that is wrong.
+/// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// What it is about.
@@ -205,7 +201,7 @@ pub struct MemberHealth {
     pub client: String,
 }
 
-/// The answer to "is it well?".
+/// The result of all health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
     /// What clients get.
@@ -224,7 +220,8 @@ pub struct Health {
     pub members: Vec<MemberHealth>,
     /// The resources of the process, and the znodes and clients that are near a limit.
     pub headroom: Vec<Headroom>,
-    /// How the ports are protected. The runtime fills this in; it is no matter of judgement.
+    /// The security settings of each port. The server fills these in; they do not affect the
+    /// verdict.
     pub ports: Vec<Port>,
 }
 
@@ -239,7 +236,7 @@ impl Health {
             subject: String::new(),
             since_ms: now_ms,
             what: "the server is starting".to_owned(),
-            remedy: "wait; the log shows how far it is".to_owned(),
+            remedy: "wait; the log shows its progress".to_owned(),
         };
         let findings = vec![finding];
         Self {

@@ -1,4 +1,4 @@
-//! How the ports of a server are protected, for `status` and the console.
+//! Describes the TLS and authentication settings of each port, for `status` and the console.
 
 use oxkeeper_admin_api::health as api;
 
@@ -13,7 +13,7 @@ pub enum PortTls {
     Required,
 }
 
-/// A port, or the ports between members, with what every caller must bring.
+/// A port, or the quorum ports, and what it requires of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
     /// `clients`, `members`, `admin` or `metrics`.
@@ -24,12 +24,12 @@ pub struct Port {
     pub tls: PortTls,
     /// Whether a caller with TLS must show a certificate.
     pub needs_certificate: bool,
-    /// Whether a caller must log in.
+    /// Whether authentication is required.
     pub needs_login: bool,
 }
 
 impl Port {
-    /// Describes the protection for people. What a caller can go around counts as optional.
+    /// Summarises the settings, listing only requirements that are enforced.
     fn protection(&self) -> String {
         let tls = match (self.tls, self.needs_certificate) {
             (PortTls::Off, _) => "plain",

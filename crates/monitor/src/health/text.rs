@@ -1,4 +1,4 @@
-//! The value as text for people, and as JSON for programs.
+//! Renders [`Health`] as text for probes and systemd, and as JSON for `hlth` and `/api/health`.
 
 use super::{Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use crate::json::pretty;
@@ -80,7 +80,7 @@ impl Health {
                 Serving::Reads | Serving::All => format!("ok, {role}"),
             };
         };
-        let why = format!("{} since {}", worst.what, shown_time(worst.since_ms));
+        let why = format!("{} (since {})", worst.what, shown_time(worst.since_ms));
         let more = match self
             .findings
             .iter()
@@ -126,7 +126,7 @@ impl Health {
     pub fn lines(&self) -> String {
         let line = |finding: &super::Finding| {
             let (severity, since) = (finding.severity.word(), shown_time(finding.since_ms));
-            format!("{severity}: {} since {since}: {}\n", finding.what, finding.remedy)
+            format!("{severity}: {} (since {since}): {}\n", finding.what, finding.remedy)
         };
         self.findings.iter().map(line).collect()
     }

@@ -1,4 +1,4 @@
-//! Sizes as people read them.
+//! Formats byte counts with binary units, for health messages.
 
 /// Formats a size: `512 bytes`, `3.5 MiB`.
 pub fn size(bytes: u64) -> String {

@@ -1,7 +1,7 @@
-//! The distribution behind a percentile: buckets of growing width, exact for small values.
+//! A log-linear histogram for percentiles, with one writer thread and any number of readers.
 //!
-//! ZooKeeper keeps a random sample of 4,096 values; here every value counts, and a value of 32 or
-//! more is known to one part in 16. Written by one thread and read by any.
+//! ZooKeeper keeps a random sample of 4,096 values. This histogram counts every value: exactly
+//! below 32, and to within one part in 16 above.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -1,4 +1,5 @@
-//! Numbers as Java prints them: doubles, and averages rounded to four places.
+//! Formats doubles and four-decimal averages as Java does, so that metrics match ZooKeeper's
+//! output.
 
 use std::fmt;
 

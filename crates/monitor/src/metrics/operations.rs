@@ -1,4 +1,4 @@
-//! Which of the counters `op_count_*` counts an operation.
+//! Maps each opcode to its `op_count_*` counter.
 
 use super::table::Counter;
 use oxkeeper_proto::{ControlKind, InternalKind, OpCode, OpKind, ReadKind, WriteKind};

@@ -240,7 +240,7 @@ fn own(current: &Distributions, reading: &Reading) -> Vec<Family> {
     let histogram = |name: &str, help: &str| Family::new(name, "histogram", help);
     let mut requests = histogram(
         "oxkeeper_request_duration_seconds",
-        "Time from receiving a request to its reply, in steps of a millisecond.",
+        "Time from receiving a request to replying, with millisecond resolution.",
     );
     for (kind, summary) in [("read", Summary::ReadLatency), ("update", Summary::UpdateLatency)] {
         push_histogram(
@@ -253,8 +253,8 @@ fn own(current: &Distributions, reading: &Reading) -> Vec<Family> {
     }
     let mut stages = histogram(
         "oxkeeper_stage_duration_seconds",
-        "Time of a stage of a write; log_write and log_sync are measured in microseconds, all \
-         others in milliseconds.",
+        "Duration of each write stage. The resolution is a microsecond for log_write and \
+         log_sync, otherwise a millisecond.",
     );
     for (stage, summary) in [
         ("prepare_queue", Summary::PrepProcessorQueueTime),
@@ -305,8 +305,8 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
     let flag = |is_set: bool| f64::from(u8::from(is_set));
     let mut findings = gauge(
         "oxkeeper_findings",
-        "What is wrong: the number of findings of this kind that somebody should look at. \
-         /api/health of the AdminServer explains them.",
+        "Health check warnings and critical results, by kind. See /api/health on the AdminServer \
+         for details.",
     );
     for kind in Kind::ALL {
         let count = health
@@ -322,13 +322,10 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
     vec![
         gauge("oxkeeper_serving", "1 if clients of this server can read and write, otherwise 0.")
             .plain(flag(health.serving == Serving::All)),
-        gauge("oxkeeper_disk_full", "1 while the disk has no room for the transaction log.")
+        gauge("oxkeeper_disk_full", "1 while the transaction log disk is full.")
             .plain(flag(health.finding(Kind::DiskFull).is_some())),
-        gauge(
-            "oxkeeper_missing_members",
-            "Members of the ensemble that this server does not hear of.",
-        )
-        .plain(health.missing() as f64),
+        gauge("oxkeeper_missing_members", "Ensemble members that this server cannot reach.")
+            .plain(health.missing() as f64),
         findings,
         build,
     ]
@@ -344,12 +341,13 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
     let of = |limit: Limit| headroom.iter().filter(move |one| one.usage.limit == limit);
     let mut used = gauge(
         "oxkeeper_limit_used_ratio",
-        "The highest used part of the limit that this kind of finding warns of; 1 at the limit. \
-         Znodes, sessions and frames count from 0.8 on, counters from 0.9.",
+        "Highest usage of a limit, by health check; 1 at the limit. Znode, session and packet \
+         sizes are reported from 0.8, counters from 0.9.",
     );
     let mut left = gauge(
         "oxkeeper_limit_left_seconds",
-        "Time until that limit is reached at the rate of the last 15 minutes; +Inf without growth.",
+        "Time until a limit is reached at the growth rate of the last 15 minutes; +Inf without \
+         growth.",
     );
     for limit in Limit::ALL {
         let label = [("kind", limit.kind().name())];
@@ -377,7 +375,7 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     let mut found = Family::new(
         "oxkeeper_leader_found_total",
         "counter",
-        "Leaders found, by the reason why there was none before.",
+        "Times this server found a leader, by the cause of the election.",
     );
     for (cause, count) in ElectionCause::ALL.iter().zip(counts.found_after) {
         found.push("", &[("cause", cause.name())], count as f64);
@@ -385,34 +383,30 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     let seconds = |ms: u64| ms as f64 / 1000.0;
     vec![
         found,
-        Family::new(
-            "oxkeeper_leaderless_seconds_total",
-            "counter",
-            "Time without a leader, from the loss of one to the next.",
-        )
-        .plain(seconds(counts.leaderless_ms)),
+        Family::new("oxkeeper_leaderless_seconds_total", "counter", "Total time without a leader.")
+            .plain(seconds(counts.leaderless_ms)),
         Family::new(
             "oxkeeper_leaderless_last_seconds",
             "gauge",
-            "Time without a leader before the present one was found.",
+            "Duration of the last period without a leader.",
         )
         .plain(seconds(counts.last_leaderless_ms)),
         Family::new(
             "oxkeeper_election_last_seconds",
             "gauge",
-            "Duration of the last election, a part of that time.",
+            "Duration of the last leader election.",
         )
         .plain(seconds(counts.last_election_ms)),
         Family::new(
             "oxkeeper_kept_connections_total",
             "counter",
-            "Connections of clients that were kept when the leader was lost.",
+            "Client connections kept open after losing the leader.",
         )
         .plain(*kept as f64),
         Family::new(
             "oxkeeper_requests_handed_on_total",
             "counter",
-            "Requests of such clients that the next leader was asked again.",
+            "Pending client requests resubmitted to a new leader.",
         )
         .plain(*handed_on as f64),
     ]

@@ -92,9 +92,9 @@ impl Shared {
         static LEFT_OUT: Seldom = Seldom::new();
         if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
             log::warn!(
-                "The metrics *_per_namespace leave out top-level znodes after the first {KEYS_MAX} \
-                 names, and those with more than {LONGEST_KEY_BYTES} bytes. Put such znodes below \
-                 a common parent"
+                "Metrics *_per_namespace are incomplete: they cover at most {KEYS_MAX} top-level \
+                 znodes, with names of up to {LONGEST_KEY_BYTES} bytes. Move the others under a \
+                 common parent"
             );
         }
     }

@@ -181,8 +181,7 @@ pub fn report_provider<E>(
     Ok(())
 }
 
-/// Calls `each` with the keys that ZooKeeper does not have: whether the server is well, and what
-/// elections have cost.
+/// Calls `each` with Oxkeeper's additional keys: health and election statistics.
 pub fn report_own<E>(
     health: &Health,
     elections: Option<&CoreCounts>,

@@ -1,9 +1,9 @@
-//! The table of metrics: name, kind and meaning of each.
+//! The name, type and description of every ZooKeeper metric.
 //!
-//! Names and kinds are those of ZooKeeper 3.9.6, with `op_count_*` and `ttl_node_*` of 3.10.
-//! Metrics whose meaning begins with `neutral:` never change here, and exist since dashboards and
-//! alerts need their names; `docs/operations.md` lists them. Those with `quorum:` change only in an
-//! ensemble, as in ZooKeeper. `/metrics` shows the meanings as help texts.
+//! Names and types follow ZooKeeper 3.9.6, plus `op_count_*` and `ttl_node_*` from 3.10. The
+//! descriptions are the help texts of `/metrics`. The prefix `neutral:` marks a metric that is
+//! always 0 and exists only for existing dashboards and alerts. The prefix `quorum:` marks one that
+//! changes only in an ensemble, as in ZooKeeper.
 
 /// The values of a summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ macro_rules! rows {
             /// Every one, in the order of printing.
             pub const ALL: &'static [$kind] = &[$($kind::$variant,)*];
 
-            /// The name on the outside, without prefix.
+            /// The exported name, without prefix.
             pub const fn name(self) -> &'static str {
                 match self { $($kind::$variant => $name,)* }
             }
@@ -45,7 +45,7 @@ macro_rules! rows {
                 match self { $($kind::$variant => $meaning,)* }
             }
 
-            /// The kind within the kind.
+            /// The subtype, such as basic or advanced for a summary.
             pub const fn detail(self) -> $detail {
                 match self { $($kind::$variant => $value,)* }
             }
@@ -63,188 +63,272 @@ use GaugeKind::{Decimal, Integer, RoleInteger};
 rows! {
     /// A number that only grows, until `srst`.
     Counter(()) {
-        AddDeadWatcherStallTime "add_dead_watcher_stall_time" (), "neutral: watches of a closed connection are taken away at once, nothing stalls";
-        BytesReceivedCount "bytes_received_count" (), "bytes of request frames received from clients, each with its length field of 4";
-        CnxnClosedWithoutZkServerRunning "cnxn_closed_without_zk_server_running" (), "neutral: counted by Netty, which does not exist here";
+        AddDeadWatcherStallTime "add_dead_watcher_stall_time" (), "neutral: watches are removed \
+             as soon as their connection closes";
+        BytesReceivedCount "bytes_received_count" (), "request bytes received from clients, \
+             including the 4-byte length prefixes";
+        CnxnClosedWithoutZkServerRunning "cnxn_closed_without_zk_server_running" (), "neutral: \
+             Oxkeeper does not use Netty";
         CommitCount "commit_count" (), "quorum: transactions that this leader committed";
-        ConnectionDropCount "connection_drop_count" (), "connections of clients dropped by the server";
+        ConnectionDropCount "connection_drop_count" (), "client connections dropped by the server";
         ConnectionRejected "connection_rejected" (), "connections refused because a limit was reached";
         ConnectionRequestCount "connection_request_count" (), "connect requests received";
-        ConnectionRevalidateCount "connection_revalidate_count" (), "connect requests that named a session";
+        ConnectionRevalidateCount "connection_revalidate_count" (), "connect requests to resume \
+             an existing session";
         DeadWatchersCleared "dead_watchers_cleared" (), "neutral: there is no queue of dead watchers";
         DeadWatchersQueued "dead_watchers_queued" (), "neutral: there is no queue of dead watchers";
         DiffCount "diff_count" (), "quorum: learners synchronised with DIFF";
-        DigestMismatchesCount "digest_mismatches_count" (), "transactions whose announced digest is not that of the tree";
-        EnsembleAuthFail "ensemble_auth_fail" (), "clients that named another ensemble, and were sent away";
-        EnsembleAuthSkip "ensemble_auth_skip" (), "checks of the ensemble's name in which the client gave none, or the ensemble has none";
-        EnsembleAuthSuccess "ensemble_auth_success" (), "clients that named this ensemble";
-        InsecureAdminCount "insecure_admin_count" (), "plain connections to an AdminServer whose port takes TLS, too";
-        LargeRequestsRejected "large_requests_rejected" (), "requests refused by the limit on the sum of large requests";
+        DigestMismatchesCount "digest_mismatches_count" (), "digest mismatches between a \
+             transaction and the data tree";
+        EnsembleAuthFail "ensemble_auth_fail" (), "clients rejected for a wrong ensemble name";
+        EnsembleAuthSkip "ensemble_auth_skip" (), "ensemble name checks skipped because the \
+             client or the server has no name set";
+        EnsembleAuthSuccess "ensemble_auth_success" (), "clients that sent the correct ensemble \
+             name";
+        InsecureAdminCount "insecure_admin_count" (), "plaintext connections to an AdminServer \
+             port that also accepts TLS";
+        LargeRequestsRejected "large_requests_rejected" (), "requests rejected by the limit on \
+             the total size of large requests";
         LearnerCommitReceivedCount "learner_commit_received_count" (), "quorum: COMMITs that this learner received";
         LearnerProposalReceivedCount "learner_proposal_received_count" (), "quorum: PROPOSALs that this learner received";
-        LookingCount "looking_count" (), "quorum: times that this member began to look for a leader";
-        OpCountAddWatch "op_count_add_watch" (), "answered requests for addWatch";
-        OpCountCheck "op_count_check" (), "answered requests for check, outside a multi";
-        OpCountCheckWatches "op_count_check_watches" (), "answered requests for checkWatches";
-        OpCountCloseSession "op_count_close_session" (), "answered requests for closeSession";
-        OpCountCreate "op_count_create" (), "answered requests for create, in all its forms";
-        OpCountCreateSession "op_count_create_session" (), "answered requests for a new session";
-        OpCountDelete "op_count_delete" (), "answered requests for delete";
-        OpCountExists "op_count_exists" (), "answered requests for exists";
-        OpCountGetAcl "op_count_get_acl" (), "answered requests for getACL";
-        OpCountGetAllChildrenNumber "op_count_get_all_children_number" (), "answered requests for getAllChildrenNumber";
-        OpCountGetChildren "op_count_get_children" (), "answered requests for getChildren, with or without Stat";
-        OpCountGetData "op_count_get_data" (), "answered requests for getData";
-        OpCountGetEphemerals "op_count_get_ephemerals" (), "answered requests for getEphemerals";
-        OpCountMulti "op_count_multi" (), "answered requests for multi";
-        OpCountMultiRead "op_count_multi_read" (), "answered requests for multiRead";
-        OpCountPing "op_count_ping" (), "answered requests for ping";
-        OpCountReconfig "op_count_reconfig" (), "answered requests for reconfig";
-        OpCountRemoveWatches "op_count_remove_watches" (), "answered requests for removeWatches";
-        OpCountSetAcl "op_count_set_acl" (), "answered requests for setACL";
-        OpCountSetData "op_count_set_data" (), "answered requests for setData";
-        OpCountSetWatches "op_count_set_watches" (), "answered requests for setWatches, in both forms";
-        OpCountSync "op_count_sync" (), "answered requests for sync";
-        OpCountTotal "op_count_total" (), "answered requests for any operation";
-        OpCountWhoAmI "op_count_who_am_i" (), "answered requests for whoAmI";
-        OutstandingChangesQueued "outstanding_changes_queued" (), "changes of znodes prepared and not yet applied, ever";
-        OutstandingChangesRemoved "outstanding_changes_removed" (), "changes of znodes applied after preparation, ever; counted with a later batch";
-        PrepProcessorRequestQueued "prep_processor_request_queued" (), "writes and new sessions handed to the core for preparation (ZooKeeper queues reads as well)";
+        LookingCount "looking_count" (), "quorum: transitions to the LOOKING state";
+        OpCountAddWatch "op_count_add_watch" (), "completed addWatch requests";
+        OpCountCheck "op_count_check" (), "completed check requests outside a multi";
+        OpCountCheckWatches "op_count_check_watches" (), "completed checkWatches requests";
+        OpCountCloseSession "op_count_close_session" (), "completed closeSession requests";
+        OpCountCreate "op_count_create" (), "completed create requests of all types";
+        OpCountCreateSession "op_count_create_session" (), "completed createSession requests";
+        OpCountDelete "op_count_delete" (), "completed delete requests";
+        OpCountExists "op_count_exists" (), "completed exists requests";
+        OpCountGetAcl "op_count_get_acl" (), "completed getACL requests";
+        OpCountGetAllChildrenNumber "op_count_get_all_children_number" (), "completed \
+             getAllChildrenNumber requests";
+        OpCountGetChildren "op_count_get_children" (), "completed getChildren and getChildren2 \
+             requests";
+        OpCountGetData "op_count_get_data" (), "completed getData requests";
+        OpCountGetEphemerals "op_count_get_ephemerals" (), "completed getEphemerals requests";
+        OpCountMulti "op_count_multi" (), "completed multi requests";
+        OpCountMultiRead "op_count_multi_read" (), "completed multiRead requests";
+        OpCountPing "op_count_ping" (), "completed ping requests";
+        OpCountReconfig "op_count_reconfig" (), "completed reconfig requests";
+        OpCountRemoveWatches "op_count_remove_watches" (), "completed removeWatches requests";
+        OpCountSetAcl "op_count_set_acl" (), "completed setACL requests";
+        OpCountSetData "op_count_set_data" (), "completed setData requests";
+        OpCountSetWatches "op_count_set_watches" (), "completed setWatches and setWatches2 \
+             requests";
+        OpCountSync "op_count_sync" (), "completed sync requests";
+        OpCountTotal "op_count_total" (), "completed requests of all types";
+        OpCountWhoAmI "op_count_who_am_i" (), "completed whoAmI requests";
+        OutstandingChangesQueued "outstanding_changes_queued" (), "znode changes added to the \
+             outstanding (prepared but unapplied) changes";
+        OutstandingChangesRemoved "outstanding_changes_removed" (), "outstanding znode changes \
+             that were applied; updated with a later batch";
+        PrepProcessorRequestQueued "prep_processor_request_queued" (), "writes and session \
+             creations queued for preparation (ZooKeeper also counts reads)";
         ProposalCount "proposal_count" (), "quorum: proposals that this leader made";
-        QuitLeadingDueToDisloyalVoter "quit_leading_due_to_disloyal_voter" (), "quorum: times that a leader gave up because a voter had left it";
-        RequestCommitQueued "request_commit_queued" (), "quorum: transactions that were committed and handed on to be applied";
-        RequestThrottleWaitCount "request_throttle_wait_count" (), "neutral: there is no queue for admission: a connection is not read instead";
+        QuitLeadingDueToDisloyalVoter "quit_leading_due_to_disloyal_voter" (), "quorum: times the \
+             leader stepped down because a voter stopped following it";
+        RequestCommitQueued "request_commit_queued" (), "quorum: committed transactions queued to \
+             be applied";
+        RequestThrottleWaitCount "request_throttle_wait_count" (), "neutral: there is no \
+             throttler queue; the server stops reading from the connection instead";
         RequestsNotForwardedToCommitProcessor "requests_not_forwarded_to_commit_processor" (), "neutral: reads never enter a commit processor here";
-        ResponseBytes "response_bytes" (), "bytes of replies to requests, each without its length field of 4";
-        ResponsePacketCacheHits "response_packet_cache_hits" (), "neutral: replies are encoded straight from the tree, there is no cache";
-        ResponsePacketCacheMisses "response_packet_cache_misses" (), "neutral: there is no cache of replies";
-        ResponsePacketGetChildrenCacheHits "response_packet_get_children_cache_hits" (), "neutral: there is no cache of replies";
-        ResponsePacketGetChildrenCacheMisses "response_packet_get_children_cache_misses" (), "neutral: there is no cache of replies";
-        RestoreErrorCount "restore_error_count" (), "restores that the AdminServer was asked for and that failed";
-        RestoreRateLimitedCount "restore_rate_limited_count" (), "restores that the AdminServer refused as too many";
+        ResponseBytes "response_bytes" (), "response bytes, excluding the 4-byte length prefixes";
+        ResponsePacketCacheHits "response_packet_cache_hits" (), "neutral: there is no response \
+             cache";
+        ResponsePacketCacheMisses "response_packet_cache_misses" (), "neutral: there is no \
+             response cache";
+        ResponsePacketGetChildrenCacheHits "response_packet_get_children_cache_hits" (), "neutral: \
+             there is no response cache";
+        ResponsePacketGetChildrenCacheMisses "response_packet_get_children_cache_misses" (), "neutral: \
+             there is no response cache";
+        RestoreErrorCount "restore_error_count" (), "failed AdminServer restore requests";
+        RestoreRateLimitedCount "restore_rate_limited_count" (), "rate-limited AdminServer \
+             restore requests";
         RevalidateCount "revalidate_count" (), "quorum: sessions that learners asked this leader to revalidate";
-        SessionlessConnectionsExpired "sessionless_connections_expired" (), "connections closed because nothing came or was taken in time";
-        SkipLearnerRequestToNextProcessorCount "skip_learner_request_to_next_processor_count" (), "neutral: no request of a learner is skipped, as by default in ZooKeeper";
+        SessionlessConnectionsExpired "sessionless_connections_expired" (), "connections closed \
+             after a read or write timeout";
+        SkipLearnerRequestToNextProcessorCount "skip_learner_request_to_next_processor_count" (), "neutral: \
+             learner requests are never skipped, which is ZooKeeper's default";
         SnapCount "snap_count" (), "quorum: learners synchronised with SNAP";
-        SnapshotErrorCount "snapshot_error_count" (), "snapshots that the AdminServer was asked for and that failed";
-        SnapshotRateLimitedCount "snapshot_rate_limited_count" (), "snapshots that the AdminServer refused as too many";
-        StaleReplies "stale_replies" (), "replies dropped because the connection had gone";
-        StaleRequests "stale_requests" (), "neutral: there is no queue for admission: a connection is not read instead";
-        StaleRequestsDropped "stale_requests_dropped" (), "neutral: there is no queue for admission: a connection is not read instead";
+        SnapshotErrorCount "snapshot_error_count" (), "failed AdminServer snapshot requests";
+        SnapshotRateLimitedCount "snapshot_rate_limited_count" (), "rate-limited AdminServer \
+             snapshot requests";
+        StaleReplies "stale_replies" (), "replies dropped because the connection was closed";
+        StaleRequests "stale_requests" (), "neutral: there is no throttler queue; the server \
+                                            stops reading from the connection instead";
+        StaleRequestsDropped "stale_requests_dropped" (), "neutral: there is no throttler queue; \
+             the server stops reading from the connection instead";
         StaleSessionsExpired "stale_sessions_expired" (), "sessions expired";
-        SyncProcessorRequestQueued "sync_processor_request_queued" (), "transactions handed to the log";
-        ThrottledOps "throttled_ops" (), "neutral: there is no queue for admission: a connection is not read instead";
+        SyncProcessorRequestQueued "sync_processor_request_queued" (), "transactions queued for \
+             the transaction log";
+        ThrottledOps "throttled_ops" (), "neutral: there is no throttler queue; the server stops \
+                                          reading from the connection instead";
         TlsHandshakeExceeded "tls_handshake_exceeded" (), "connections refused because too many TLS handshakes were under way";
-        TtlNodeCreatedCount "ttl_node_created_count" (), "znodes with a time to live that were created";
-        TtlNodeDeletedCount "ttl_node_deleted_count" (), "znodes with a time to live that were deleted";
-        UnrecoverableErrorCount "unrecoverable_error_count" (), "neutral: the first such error ends the process before anybody can ask";
-        UnsuccessfulHandshake "unsuccessful_handshake" (), "TLS handshakes of clients that failed";
-        WatchBytes "watch_bytes" (), "bytes of watch notifications, each without its length field of 4";
+        TtlNodeCreatedCount "ttl_node_created_count" (), "TTL znodes created";
+        TtlNodeDeletedCount "ttl_node_deleted_count" (), "TTL znodes deleted";
+        UnrecoverableErrorCount "unrecoverable_error_count" (), "neutral: the process exits on an \
+             unrecoverable error";
+        UnsuccessfulHandshake "unsuccessful_handshake" (), "failed client TLS handshakes";
+        WatchBytes "watch_bytes" (), "watch notification bytes, excluding the 4-byte length \
+                                      prefixes";
     }
 }
 
 rows! {
     /// A distribution of observed values.
     Summary(Detail) {
-        FsyncTime "fsynctime" Basic, "ms of one sync of the transaction log";
-        SnapshotTime "snapshottime" Basic, "ms of writing one snapshot";
-        RestoreTime "restore_time" Basic, "ms of restoring a snapshot that the AdminServer was sent";
-        DbInitTime "dbinittime" Basic, "ms from start to the tree being loaded";
-        FollowerSyncTime "follower_sync_time" Basic, "quorum: ms that a follower took to synchronise";
-        ObserverSyncTime "observer_sync_time" Basic, "quorum: ms that an observer took to synchronise";
-        ElectionTime "election_time" Basic, "quorum: ms of one election";
+        FsyncTime "fsynctime" Basic, "transaction log fsync time, in ms";
+        SnapshotTime "snapshottime" Basic, "time to write a snapshot, in ms";
+        RestoreTime "restore_time" Basic, "time to restore a snapshot through the AdminServer, in \
+                                           ms";
+        DbInitTime "dbinittime" Basic, "time to load the database at startup, in ms";
+        FollowerSyncTime "follower_sync_time" Basic, "quorum: time for a follower to sync with \
+             the leader, in ms";
+        ObserverSyncTime "observer_sync_time" Basic, "quorum: time for an observer to sync, in ms";
+        ElectionTime "election_time" Basic, "quorum: leader election time, in ms";
         ConnectionTokenDeficit "connection_token_deficit" Basic, "tokens that the connection throttle lacked at each connect request";
-        InflightSnapCount "inflight_snap_count" Basic, "quorum: learners being synchronised when one began that needs the files";
-        InflightDiffCount "inflight_diff_count" Basic, "quorum: learners being synchronised when one began that gets what is in memory";
-        NodeCreatedWatchCount "node_created_watch_count" Basic, "watchers told of one creation";
-        NodeDeletedWatchCount "node_deleted_watch_count" Basic, "watchers told of one deletion";
-        NodeChangedWatchCount "node_changed_watch_count" Basic, "watchers told of one change of data";
-        NodeChildrenWatchCount "node_children_watch_count" Basic, "watchers told of one change of children";
-        PrepProcessorQueueSize "prep_processor_queue_size" Basic, "writes and new sessions in a batch that the core took";
-        PrepProcessTime "prep_process_time" Basic, "ms of preparing the batch that a transaction was in";
-        ProposalProcessTime "proposal_process_time" Basic, "ms of handing that batch on to the log";
-        UnavailableTime "unavailable_time" Basic, "quorum: ms that this member was without a leader, or not up to date, before it served";
-        LeaderUnavailableTime "leader_unavailable_time" Basic, "quorum: ms without service before this member became the leader";
+        InflightSnapCount "inflight_snap_count" Basic, "quorum: concurrent learner syncs, sampled \
+             when a sync from a snapshot or log file starts";
+        InflightDiffCount "inflight_diff_count" Basic, "quorum: concurrent learner syncs, sampled \
+             when a sync from memory starts";
+        NodeCreatedWatchCount "node_created_watch_count" Basic, "watches triggered per znode \
+             creation";
+        NodeDeletedWatchCount "node_deleted_watch_count" Basic, "watches triggered per znode \
+             deletion";
+        NodeChangedWatchCount "node_changed_watch_count" Basic, "watches triggered per data change";
+        NodeChildrenWatchCount "node_children_watch_count" Basic, "watches triggered per child \
+             list change";
+        PrepProcessorQueueSize "prep_processor_queue_size" Basic, "writes and session creations \
+             per prepared batch";
+        PrepProcessTime "prep_process_time" Basic, "time to prepare a transaction's batch, in ms";
+        ProposalProcessTime "proposal_process_time" Basic, "time to queue a prepared batch for \
+             the transaction log, in ms";
+        UnavailableTime "unavailable_time" Basic, "quorum: time spent in election and sync before \
+             serving again, in ms";
+        LeaderUnavailableTime "leader_unavailable_time" Basic, "quorum: time out of service \
+             before this server became leader, in ms";
         RequestsInSessionQueue "requests_in_session_queue" Basic, "quorum: requests of one session that waited for a commit, the write included";
         PendingSessionQueueSize "pending_session_queue_size" Basic, "neutral: not measured: sessions that wait for a commit have no queue here";
         ReadsAfterWriteInSessionQueue "reads_after_write_in_session_queue" Basic, "quorum: reads that one session had submitted between two writes";
-        ReadsIssuedFromSessionQueue "reads_issued_from_session_queue" Basic, "quorum: such reads, answered with one batch of commits";
-        SessionQueuesDrained "session_queues_drained" Basic, "quorum: sessions whose requests were answered with one batch of commits";
-        TimeWaitingEmptyPoolInCommitProcessorRead "time_waiting_empty_pool_in_commit_processor_read_ms" Basic, "neutral: there is no pool of workers to wait for";
-        WriteBatchTimeInCommitProcessor "write_batch_time_in_commit_processor" Basic, "quorum: ms of applying one batch of commits";
-        ConcurrentRequestProcessingInCommitProcessor "concurrent_request_processing_in_commit_processor" Basic, "neutral: there is no pool of workers that runs requests";
+        ReadsIssuedFromSessionQueue "reads_issued_from_session_queue" Basic, "quorum: queued \
+             reads answered per commit batch";
+        SessionQueuesDrained "session_queues_drained" Basic, "quorum: sessions answered per \
+             commit batch";
+        TimeWaitingEmptyPoolInCommitProcessorRead "time_waiting_empty_pool_in_commit_processor_read_ms" Basic, "neutral: \
+             there is no commit processor worker pool";
+        WriteBatchTimeInCommitProcessor "write_batch_time_in_commit_processor" Basic, "quorum: \
+             time to apply a commit batch, in ms";
+        ConcurrentRequestProcessingInCommitProcessor "concurrent_request_processing_in_commit_processor" Basic, "neutral: \
+             there is no commit processor worker pool";
         ReadCommitProcRequestQueued "read_commit_proc_req_queued" Basic, "quorum: reads that waited for a batch of commits";
-        WriteCommitProcRequestQueued "write_commit_proc_req_queued" Basic, "quorum: writes without an answer when further requests came";
+        WriteCommitProcRequestQueued "write_commit_proc_req_queued" Basic, "quorum: pending \
+             writes, sampled when more requests arrive";
         CommitCommitProcRequestQueued "commit_commit_proc_req_queued" Basic, "quorum: commits that waited to be applied";
-        ReadCommitProcIssued "read_commit_proc_issued" Basic, "neutral: not measured: reads that wait for nothing are answered at once";
+        ReadCommitProcIssued "read_commit_proc_issued" Basic, "neutral: not measured; reads \
+             without a preceding write are answered immediately";
         WriteCommitProcIssued "write_commit_proc_issued" Basic, "quorum: transactions applied in one batch";
-        CommitProcessTime "commit_process_time" Basic, "quorum: ms of applying one batch of commits and answering what waited for it";
+        CommitProcessTime "commit_process_time" Basic, "quorum: time to apply a commit batch and \
+             answer the waiting requests, in ms";
         StartupTxnsLoaded "startup_txns_loaded" Basic, "transactions replayed from the log at start";
-        StartupTxnsLoadTime "startup_txns_load_time" Basic, "ms of replaying the log at start";
-        StartupSnapLoadTime "startup_snap_load_time" Basic, "ms of loading the snapshot at start";
-        SyncProcessorQueueSize "sync_processor_queue_size" Basic, "transactions that waited for the log when it took a batch";
-        SyncProcessTime "sync_process_time" Basic, "ms of the log thread for one batch, sync excluded";
-        SyncProcessorBatchSize "sync_processor_batch_size" Basic, "transactions made durable by one sync";
-        NettyQueuedBufferCapacity "netty_queued_buffer_capacity" Basic, "neutral: there is no Netty";
-        LearnerRequestProcessorQueueSize "learner_request_processor_queue_size" Basic, "quorum: requests that a learner handed on to the leader together";
-        SocketClosingTime "socket_closing_time" Basic, "neutral: closing a link between members never blocks";
-        ReadLatency "readlatency" Advanced, "ms from receiving a read to its reply";
-        UpdateLatency "updatelatency" Advanced, "ms from receiving a write to its reply";
-        PropagationLatency "propagation_latency" Advanced, "ms from the time in a transaction to its being applied here";
+        StartupTxnsLoadTime "startup_txns_load_time" Basic, "time to replay the transaction log \
+             at startup, in ms";
+        StartupSnapLoadTime "startup_snap_load_time" Basic, "time to load the snapshot at \
+             startup, in ms";
+        SyncProcessorQueueSize "sync_processor_queue_size" Basic, "transaction log queue length \
+             at the start of a batch";
+        SyncProcessTime "sync_process_time" Basic, "time to write a batch to the transaction log, \
+             excluding fsync, in ms";
+        SyncProcessorBatchSize "sync_processor_batch_size" Basic, "transactions per fsync";
+        NettyQueuedBufferCapacity "netty_queued_buffer_capacity" Basic, "neutral: Oxkeeper does \
+             not use Netty";
+        LearnerRequestProcessorQueueSize "learner_request_processor_queue_size" Basic, "quorum: \
+             requests per batch that a learner forwards to the leader";
+        SocketClosingTime "socket_closing_time" Basic, "neutral: closing a quorum connection \
+             never blocks";
+        ReadLatency "readlatency" Advanced, "read latency from request to reply, in ms";
+        UpdateLatency "updatelatency" Advanced, "write latency from request to reply, in ms";
+        PropagationLatency "propagation_latency" Advanced, "time from a transaction's timestamp \
+             until this server applies it, in ms";
         DeadWatchersCleanerLatency "dead_watchers_cleaner_latency" Advanced, "neutral: there is no cleaner of dead watchers";
-        PrepProcessorQueueTime "prep_processor_queue_time_ms" Advanced, "ms that a write waited for preparation";
-        CloseSessionPrepTime "close_session_prep_time" Advanced, "ms of preparing the batch that a closeSession was in";
-        ReadCommitProcTime "read_commitproc_time_ms" Advanced, "quorum: ms that a read waited for earlier writes of its session, answering it included";
-        WriteCommitProcTime "write_commitproc_time_ms" Advanced, "quorum: ms from receiving a write of this server to its commit";
-        LocalWriteCommittedTime "local_write_committed_time_ms" Advanced, "quorum: ms from commit to application of a local write";
-        ServerWriteCommittedTime "server_write_committed_time_ms" Advanced, "quorum: ms from commit to application of another server's write";
-        OmProposalProcessTime "om_proposal_process_time_ms" Advanced, "neutral: not measured: an observer master hands proposals on with their commits";
-        OmCommitProcessTime "om_commit_process_time_ms" Advanced, "neutral: not measured: an observer master hands commits on without waiting";
-        ReadFinalProcTime "read_final_proc_time_ms" Advanced, "neutral: not measured: a read takes microseconds once nothing holds it up";
-        WriteFinalProcTime "write_final_proc_time_ms" Advanced, "quorum: ms of applying a transaction to the tree, the mean of its batch";
-        ProposalLatency "proposal_latency" Advanced, "quorum: ms from the leader's making a proposal to this learner's receiving it";
-        ProposalAckCreationLatency "proposal_ack_creation_latency" Advanced, "quorum: ms from the leader's making a proposal to its being durable here";
-        CommitPropagationLatency "commit_propagation_latency" Advanced, "quorum: ms from the leader's commit to this learner's receiving it";
-        SyncProcessorQueueAndFlushTime "sync_processor_queue_and_flush_time_ms" Advanced, "ms from handing a transaction to the log to its being durable";
-        SyncProcessorQueueTime "sync_processor_queue_time_ms" Advanced, "ms that a transaction waited for the log thread";
-        SyncProcessorQueueFlushTime "sync_processor_queue_flush_time_ms" Advanced, "ms from writing the batch of a transaction to its being durable";
-        QuorumAckLatency "quorum_ack_latency" Advanced, "quorum: ms from proposal to the ACKs of a quorum, on the leader";
-        RequestThrottleQueueTime "request_throttle_queue_time_ms" Advanced, "neutral: there is no queue for admission: a connection is not read instead";
-        JvmPauseTime "jvm_pause_time_ms" Advanced, "neutral: there is no JVM that pauses";
+        PrepProcessorQueueTime "prep_processor_queue_time_ms" Advanced, "time a write waits for \
+             preparation, in ms";
+        CloseSessionPrepTime "close_session_prep_time" Advanced, "time to prepare a batch that \
+             contains a closeSession, in ms";
+        ReadCommitProcTime "read_commitproc_time_ms" Advanced, "quorum: time to answer a read, \
+             including the wait for its session's earlier writes, in ms";
+        WriteCommitProcTime "write_commitproc_time_ms" Advanced, "quorum: time from receiving a \
+             local write until its commit, in ms";
+        LocalWriteCommittedTime "local_write_committed_time_ms" Advanced, "quorum: time from \
+             committing to applying a local write, in ms";
+        ServerWriteCommittedTime "server_write_committed_time_ms" Advanced, "quorum: time from \
+             committing to applying another server's write, in ms";
+        OmProposalProcessTime "om_proposal_process_time_ms" Advanced, "neutral: not measured; an \
+             observer master forwards proposals with their commits";
+        OmCommitProcessTime "om_commit_process_time_ms" Advanced, "neutral: not measured; an \
+             observer master forwards commits immediately";
+        ReadFinalProcTime "read_final_proc_time_ms" Advanced, "neutral: not measured; executing a \
+             read takes microseconds";
+        WriteFinalProcTime "write_final_proc_time_ms" Advanced, "quorum: time to apply a \
+             transaction, averaged over its batch, in ms";
+        ProposalLatency "proposal_latency" Advanced, "quorum: time from a proposal's creation \
+             until this learner receives it, in ms";
+        ProposalAckCreationLatency "proposal_ack_creation_latency" Advanced, "quorum: time from a \
+             proposal's creation until it is durable on this server, in ms";
+        CommitPropagationLatency "commit_propagation_latency" Advanced, "quorum: time for a \
+             commit to reach this learner, in ms";
+        SyncProcessorQueueAndFlushTime "sync_processor_queue_and_flush_time_ms" Advanced, "time \
+             from queueing a transaction for the log until it is durable, in ms";
+        SyncProcessorQueueTime "sync_processor_queue_time_ms" Advanced, "time a transaction waits \
+             in the log queue, in ms";
+        SyncProcessorQueueFlushTime "sync_processor_queue_flush_time_ms" Advanced, "time from \
+             writing a transaction's batch until it is durable, in ms";
+        QuorumAckLatency "quorum_ack_latency" Advanced, "quorum: time from a proposal until the \
+             leader has ACKs from a quorum, in ms";
+        RequestThrottleQueueTime "request_throttle_queue_time_ms" Advanced, "neutral: there is no \
+             throttler queue; the server stops reading from the connection instead";
+        JvmPauseTime "jvm_pause_time_ms" Advanced, "neutral: there is no JVM";
     }
 }
 
 rows! {
     /// Distributions of observed values, one for each key.
     SummarySet(Detail) {
-        WritePerNamespace "write_per_namespace" Basic, "bytes of one write (path and data) by first part of the path";
-        ReadPerNamespace "read_per_namespace" Basic, "bytes of one read (path, data and Stat) by first part of the path";
-        LearnerHandlerQpSize "learner_handler_qp_size" Basic, "quorum: packets that waited behind the first when those for a learner were sent, by sid";
-        LearnerHandlerQpTime "learner_handler_qp_time_ms" Advanced, "quorum: ms that the oldest of the packets for a learner waited until all were sent, by sid";
-        AckLatency "ack_latency" Advanced, "quorum: ms from proposal to ACK, by sid; one proposal in leader.ackLoggingFrequency is timed";
+        WritePerNamespace "write_per_namespace" Basic, "bytes per write (path and data), by \
+             top-level znode";
+        ReadPerNamespace "read_per_namespace" Basic, "bytes per read (path, data and Stat), by \
+             top-level znode";
+        LearnerHandlerQpSize "learner_handler_qp_size" Basic, "quorum: packets queued for a \
+             learner behind the one being sent, by server id";
+        LearnerHandlerQpTime "learner_handler_qp_time_ms" Advanced, "quorum: age of the oldest \
+             packet for a learner when its queue was drained, in ms, by server id";
+        AckLatency "ack_latency" Advanced, "quorum: time from proposal to ACK, in ms, by server \
+                                            id; sampled every leader.ackLoggingFrequency proposals";
     }
 }
 
 rows! {
     /// Numbers that only grow, one for each key.
     CounterSet(()) {
-        QuotaExceededErrorPerNamespace "quota_exceeded_error_per_namespace" (), "requests refused by a hard quota, by first part of the path";
+        QuotaExceededErrorPerNamespace "quota_exceeded_error_per_namespace" (), "requests \
+             rejected by a hard quota, by top-level znode";
     }
 }
 
 rows! {
     /// The present value of something. The registry fills some gauges itself (see `report`).
     Gauge(GaugeKind) {
-        AvgLatency "avg_latency" Decimal, "mean ms of a request; filled by the registry";
-        MaxLatency "max_latency" Integer, "greatest ms of a request; filled by the registry";
-        MinLatency "min_latency" Integer, "least ms of a request; filled by the registry";
+        AvgLatency "avg_latency" Decimal, "average request latency, in ms; filled by the registry";
+        MaxLatency "max_latency" Integer, "maximum request latency, in ms; filled by the registry";
+        MinLatency "min_latency" Integer, "minimum request latency, in ms; filled by the registry";
         PacketsReceived "packets_received" Integer, "packets received from clients; filled by the registry";
         PacketsSent "packets_sent" Integer, "packets sent to clients; filled by the registry";
-        NumAliveConnections "num_alive_connections" Integer, "open connections of clients, the asking one included";
+        NumAliveConnections "num_alive_connections" Integer, "open client connections, including \
+             the one that runs mntr";
         OutstandingRequests "outstanding_requests" Integer, "requests admitted and not yet answered";
-        Uptime "uptime" Integer, "ms since the server began to serve";
-        ZnodeCount "znode_count" Integer, "znodes, those of the server's own included";
-        WatchCount "watch_count" Integer, "watches of data, existence and children";
+        Uptime "uptime" Integer, "time since the server started serving, in ms";
+        ZnodeCount "znode_count" Integer, "znodes, including system znodes";
+        WatchCount "watch_count" Integer, "data, exists and child watches";
         EphemeralsCount "ephemerals_count" Integer, "ephemeral znodes";
         ApproximateDataSize "approximate_data_size" Integer, "bytes of paths and data";
         GlobalSessions "global_sessions" Integer, "sessions known to the ensemble";
@@ -255,17 +339,23 @@ rows! {
         LastClientResponseSize "last_client_response_size" Integer, "bytes of the last reply, -1 before the first; filled by the registry";
         MaxClientResponseSize "max_client_response_size" Integer, "bytes of the largest reply, -1 before the first; filled by the registry";
         MinClientResponseSize "min_client_response_size" Integer, "bytes of the smallest reply, -1 before the first; filled by the registry";
-        OutstandingTlsHandshake "outstanding_tls_handshake" Integer, "TLS handshakes of clients that are under way";
-        AuthFailedCount "auth_failed_count" Integer, "clients refused in their TLS handshakes";
-        NonMtlsRemoteConnCount "non_mtls_remote_conn_count" Integer, "plain connections of clients on other machines, to a server that takes TLS, too";
-        NonMtlsLocalConnCount "non_mtls_local_conn_count" Integer, "plain connections of clients on this machine, to a server that takes TLS, too";
+        OutstandingTlsHandshake "outstanding_tls_handshake" Integer, "client TLS handshakes in \
+             progress";
+        AuthFailedCount "auth_failed_count" Integer, "clients rejected during the TLS handshake";
+        NonMtlsRemoteConnCount "non_mtls_remote_conn_count" Integer, "plaintext connections from \
+             remote clients to a server that also accepts TLS";
+        NonMtlsLocalConnCount "non_mtls_local_conn_count" Integer, "plaintext connections from \
+             local clients to a server that also accepts TLS";
         QuorumSize "quorum_size" RoleInteger, "members: voting members of the ensemble";
         Learners "learners" RoleInteger, "leader: connected learners";
-        SyncedFollowers "synced_followers" RoleInteger, "leader: followers in step";
-        SyncedNonVotingFollowers "synced_non_voting_followers" RoleInteger, "leader: followers in step that do not vote";
-        SyncedObservers "synced_observers" RoleInteger, "leader and observer masters: observers in step";
-        PendingSyncs "pending_syncs" RoleInteger, "leader: sync requests that wait for a commit or for the word of a quorum";
-        LeaderUptime "leader_uptime" RoleInteger, "leader: ms since it began to lead";
+        SyncedFollowers "synced_followers" RoleInteger, "leader: synced followers";
+        SyncedNonVotingFollowers "synced_non_voting_followers" RoleInteger, "leader: synced \
+             non-voting followers";
+        SyncedObservers "synced_observers" RoleInteger, "leader and observer masters: synced \
+             observers";
+        PendingSyncs "pending_syncs" RoleInteger, "leader: sync requests waiting for a commit or \
+             for confirmation by a quorum";
+        LeaderUptime "leader_uptime" RoleInteger, "leader: time since it became leader, in ms";
         LastProposalSize "last_proposal_size" RoleInteger, "leader: bytes of the last proposal";
         MaxProposalSize "max_proposal_size" RoleInteger, "leader: bytes of the largest proposal";
         MinProposalSize "min_proposal_size" RoleInteger, "leader: bytes of the smallest proposal";
@@ -275,9 +365,13 @@ rows! {
 rows! {
     /// Values as they are now, one for each key.
     GaugeSet(()) {
-        QuotaCountLimitPerNamespace "quota_count_limit_per_namespace" (), "limit on znodes, by first part of the path";
-        QuotaBytesLimitPerNamespace "quota_bytes_limit_per_namespace" (), "limit on bytes, by first part of the path";
-        QuotaCountUsagePerNamespace "quota_count_usage_per_namespace" (), "znodes under a quota, by first part of the path";
-        QuotaBytesUsagePerNamespace "quota_bytes_usage_per_namespace" (), "bytes under a quota, by first part of the path";
+        QuotaCountLimitPerNamespace "quota_count_limit_per_namespace" (), "znode count quota, by \
+             top-level znode";
+        QuotaBytesLimitPerNamespace "quota_bytes_limit_per_namespace" (), "byte quota, by \
+             top-level znode";
+        QuotaCountUsagePerNamespace "quota_count_usage_per_namespace" (), "znodes under a quota, \
+             by top-level znode";
+        QuotaBytesUsagePerNamespace "quota_bytes_usage_per_namespace" (), "bytes under a quota, \
+             by top-level znode";
     }
 }

@@ -1,5 +1,5 @@
-//! Lets all ports for HTTP of this process come to rest, for a reload. New connections wait in the
-//! backlog meanwhile, and open ones are closed behind their next answer.
+//! Drains all HTTP ports before a reload replaces the binary. During the pause, new connections
+//! wait in the listen backlog, and open ones are closed after their next response.
 
 use oxkeeper_base::unpoisoned;
 use std::sync::{Condvar, Mutex, MutexGuard};

@@ -1,9 +1,9 @@
-//! Decides which connections of a port stay, so that a probe always finds a place.
+//! Limits the connections of an HTTP port, so that slow clients cannot lock out health probes.
 //!
-//! A connection either works, in the handler, or waits: for its client to send or to read, or for
-//! its turn to work. Only so many work at once, and a new connection replaces one that waits. The
-//! one that goes is the furthest behind the minimum rate. An upload or download that keeps this
-//! rate outlasts clients that stall or trickle, and so does a request that has just arrived.
+//! A connection is either working (inside the handler) or waiting (for its client, or for a handler
+//! slot). The number of working connections is limited. At the connection limit, a new connection
+//! evicts the waiting one that is furthest behind the minimum transfer rate. Fresh requests and
+//! transfers that keep that rate therefore outlast clients that stall or trickle.
 
 use super::LEAST_BYTES_PER_SECOND;
 use crate::seldom::Seldom;
@@ -15,7 +15,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// So many connections may wait, however many work.
+/// Waiting connections that are allowed regardless of how many are working.
 const LEAST_WAITING: usize = 4;
 /// Bound on the answers in memory, beyond which readers that are behind by [`STALLED`] are closed.
 const MOST_UNSENT_BYTES: usize = 256 << 20;
@@ -23,14 +23,14 @@ const STALLED: Duration = Duration::from_secs(1);
 /// Limit for the thread of a replaced connection to give its descriptor back.
 const LEAVING_TIME: Duration = Duration::from_millis(100);
 
-/// How long a request waits for its turn to work.
+/// A request's priority for a handler slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Urgency {
-    /// While seven eighths of the places work.
+    /// May use seven eighths of the slots.
     Usual,
-    /// While another sixteenth work. These probes wait for the core, so they can pile up, too.
+    /// May use another sixteenth. These probes take the core lock, so they can pile up too.
     Readiness,
-    /// Never, since its answer takes no lock.
+    /// Never waits, since its handler takes no lock.
     Liveness,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Places {
 #[derive(Default)]
 struct Table {
     next: u64,
-    /// The number of places when the last connection came.
+    /// The connection limit at the last accept.
     most: usize,
     entries: HashMap<u64, Entry>,
 }
@@ -109,7 +109,7 @@ impl Places {
         unpoisoned(self.table.lock())
     }
 
-    /// Adds a connection to a port that has `most` places now.
+    /// Registers a connection, evicting others if it exceeds the limit `most`.
     pub(super) fn take(
         self: &Arc<Self>,
         stream: &Arc<TcpStream>,
@@ -139,9 +139,8 @@ impl Places {
             && let Some(more) = REPLACED.allow()
         {
             warn!(
-                "HTTP: the places of a port are taken ({most} now), so the slowest connection, \
-                 from {slowest}, is closed. Let that client close its connections, or keep it from \
-                 the port{more}"
+                "HTTP connection limit reached ({most}); closing the slowest connection, from \
+                 {slowest}. Make that client close its connections, or block it{more}"
             );
         }
         Place { places: self.clone(), number }
@@ -182,8 +181,8 @@ impl Place {
             && let Some(more) = STALLED_READER.allow()
         {
             warn!(
-                "HTTP: unread answers take more than {} MiB, so the connection from {peer} is \
-                 closed. Let that client read its answers, or ask for shorter ones{more}",
+                "Unread HTTP responses exceed {} MiB; closing the connection from {peer}. Make \
+                 that client read its responses, or request smaller ones{more}",
                 MOST_UNSENT_BYTES >> 20
             );
         }
@@ -210,7 +209,7 @@ impl Place {
         let mut table = unpoisoned(waited);
         let entry = self.entry(&mut table);
         if entry.state == State::Replaced {
-            return Err(io::Error::other("a new connection has taken its place"));
+            return Err(io::Error::other("evicted by a new connection"));
         }
         entry.state = State::Works;
         Ok(())

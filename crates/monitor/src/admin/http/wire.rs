@@ -1,4 +1,5 @@
-//! The bytes of one connection: heads, bodies and answers, each within its deadline.
+//! HTTP/1.1 framing for one connection: parses request headers, streams bodies and writes
+//! responses, each with a deadline.
 
 use super::pause::{self, Busy};
 use super::*;
@@ -147,12 +148,7 @@ pub(super) fn converse(
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
             Err(HeadError::Refused(status)) => {
-                answer(
-                    wire,
-                    Response::failure(status, "The request cannot be understood."),
-                    false,
-                    false,
-                )?;
+                answer(wire, Response::failure(status, "Invalid request."), false, false)?;
                 return hang_up(wire);
             }
         };
@@ -414,7 +410,7 @@ impl Body<'_, '_> {
 
     fn fill(&mut self) -> io::Result<()> {
         if Instant::now() >= self.deadline {
-            return Err(io::Error::other("the request takes too long"));
+            return Err(io::Error::other("request timed out"));
         }
         let deadline = self
             .patience
@@ -505,8 +501,7 @@ impl Read for Body<'_, '_> {
     }
 }
 
-/// Fields for security, which every answer has: they forbid guessing the type, framing, caching and
-/// referrers.
+/// Security headers of every response. They disable MIME sniffing, framing, caching and referrers.
 const SAFE_FIELDS: &[(&str, &str)] = &[
     ("X-Content-Type-Options", "nosniff"),
     ("X-Frame-Options", "DENY"),

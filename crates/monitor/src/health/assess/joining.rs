@@ -1,5 +1,6 @@
-//! Why clients are not served. The reason is the state machine's own ([`oxkeeper_zab::Waiting`]);
-//! this module decides how bad it is.
+//! Health checks for a server that is not serving clients. The Zab state machine supplies the
+//! reason ([`oxkeeper_zab::Waiting`]); this module assigns a severity based on how long it has
+//! lasted.
 
 use super::{Draft, LONG_MS, age_ms, patience_ms};
 use crate::health::{Facts, Kind, MemberHealth, Presence, Severity};
@@ -11,11 +12,12 @@ const LONG_CATCH_UP_MS: u64 = 60_000;
 /// Returns why the server does not serve; nothing if it does.
 pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
     if facts.service.is_stopping {
-        let (what, remedy) = ("the server is being stopped", "start it again when it has ended");
+        let (what, remedy) =
+            ("the server is shutting down", "wait for it to exit before starting it again");
         return vec![Draft::new(Kind::Stopping, Severity::Note, what, remedy)];
     }
     if facts.service.is_serving && facts.ensemble.as_ref().is_some_and(|it| it.is_isolated) {
-        let what = "no quorum: the other servers do not answer, and new clients are refused";
+        let what = "no quorum: the other servers are not responding; refusing new clients";
         let remedy = "check the network between the servers, and whether they are paused";
         return vec![Draft::new(Kind::NoQuorum, Severity::Warning, what, remedy)];
     }
@@ -31,10 +33,11 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
     if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
         let what = format!("no quorum: {} missing", servers(&missing));
-        let remedy = "start them, or repair the network between the members";
+        let remedy = "start the missing servers, or check the network between the servers";
         drafts.push(Draft::new(Kind::NoQuorum, severity, what, remedy));
     }
-    // An obstacle outlasts the attempt that has met it, but not the member that it is about.
+    // The reason for a failed join is kept across retries, but dropped if the server it names is
+    // down.
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
     if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
     {
@@ -65,7 +68,7 @@ fn kind(obstacle: Obstacle) -> Kind {
 /// Describes a step that ends by itself. Without one, the member has its history and applies it.
 fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
     const SNAPSHOT: &str = "wait; a large snapshot takes minutes";
-    const MOMENT: &str = "wait a moment; if it lasts, ask the other members for their health";
+    const MOMENT: &str = "wait; if this persists, check the health of the other servers";
     let after = |limit_ms, severity| if lasts_ms > limit_ms { severity } else { Severity::Note };
     let catching_up = |what: &str, remedy| {
         Draft::new(Kind::CatchingUp, after(LONG_CATCH_UP_MS, Severity::Warning), what, remedy)
@@ -74,30 +77,31 @@ fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
         Some(JoinStep::Flushing) => Draft::new(
             Kind::AwaitingDisk,
             after(patience_ms(facts), Severity::Critical),
-            "this member takes part in no election until its transaction log is written",
-            "make room on the disk of dataLogDir if it is full, or find out why it is slow; the \
-             member then joins by itself",
+            "this server cannot vote until its transaction log is flushed",
+            "check whether the dataLogDir disk is full or slow; the server joins automatically \
+             after the flush",
         ),
         Some(JoinStep::Electing) => {
             let severity = after(LONG_MS.max(5 * facts.tick_ms), Severity::Critical);
-            Draft::new(Kind::Electing, severity, "no leader is elected yet", MOMENT)
+            Draft::new(Kind::Electing, severity, "leader election is in progress", MOMENT)
         }
         Some(JoinStep::Connecting(sid)) => {
-            catching_up(&format!("this member connects to server {sid}"), MOMENT)
+            catching_up(&format!("this server is connecting to server {sid}"), MOMENT)
         }
-        Some(JoinStep::AwaitingLeader(sid)) => {
-            catching_up(&format!("this member waits until server {sid} is ready for it"), MOMENT)
-        }
+        Some(JoinStep::AwaitingLeader(sid)) => catching_up(
+            &format!("this server is waiting for server {sid} to start the sync"),
+            MOMENT,
+        ),
         Some(JoinStep::Receiving(sid)) => {
-            catching_up(&format!("server {sid} brings this member up to date"), SNAPSHOT)
+            catching_up(&format!("this server is syncing from server {sid}"), SNAPSHOT)
         }
         Some(JoinStep::AwaitingFollowers) => {
-            catching_up("this leader waits until a quorum has joined it", MOMENT)
+            catching_up("this leader is waiting for a quorum of followers to connect", MOMENT)
         }
         Some(JoinStep::Synchronising) => {
-            catching_up("this leader waits until enough members are up to date", SNAPSHOT)
+            catching_up("this leader is waiting for a quorum of followers to sync", SNAPSHOT)
         }
-        None => catching_up("this member is up to date, and about to serve", MOMENT),
+        None => catching_up("this server has synced and is about to serve clients", MOMENT),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Warnings before a limit is hit, with the time that is left at the present rate.
+//! Health checks that warn before a resource or protocol limit is reached, with an estimate of the
+//! time left at the current growth rate.
 
 use super::Draft;
 use crate::health::units::size;
@@ -72,9 +73,9 @@ pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> 
     }
     let mut what = what(usage);
     if let Some(left_ms) = left_ms.filter(|_| used < most) {
-        what += &format!(" (about {} to go at the present rate)", duration(left_ms));
+        what += &format!(" (limit reached in about {} at the current rate)", duration(left_ms));
     }
-    // Only what clients meet can exceed its limit.
+    // Only protocol limits can be exceeded, which breaks clients.
     let severity =
         if used > most && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
     let draft = Draft::new(limit.kind(), severity, what, remedy(limit));
@@ -84,12 +85,12 @@ pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> 
 fn what(usage: &Usage) -> String {
     let Usage { limit, used, most, .. } = *usage;
     let name = match usage.subject.char_indices().nth(LONGEST_SUBJECT_CHARS) {
-        _ if !usage.is_visible => "(named in the server's log)".to_owned(),
+        _ if !usage.is_visible => "(name hidden; see the server log)".to_owned(),
         Some((end, _)) => format!("{}...", &usage.subject[..end]),
         None => usage.subject.clone(),
     };
     let (percent, left) = (u128::from(used) * 100 / u128::from(most), most.saturating_sub(used));
-    let of_client = || format!("{percent} % of the {} that Java's client accepts", size(most));
+    let of_client = || format!("{percent} % of the Java client's {} limit", size(most));
     let of_buffer = || format!("{percent} % of jute.maxbuffer");
     let of_counter = || match used > most {
         true => "has overflowed".to_owned(),
@@ -100,23 +101,25 @@ fn what(usage: &Usage) -> String {
         Limit::Inodes => {
             format!("the disk of {name} has used {percent} % of its inodes, with {left} free")
         }
-        Limit::Memory => format!("the container uses {percent} % of its {} of memory", size(most)),
+        Limit::Memory => {
+            format!("the container uses {percent} % of its {} memory limit", size(most))
+        }
         Limit::Descriptors => format!("{used} of {most} file descriptors are in use"),
         Limit::ChildList => {
-            format!(
-                "the list of the children of znode {name} takes {}, {}",
-                size(used),
-                of_client()
-            )
+            format!("the child list of znode {name} is {}, {}", size(used), of_client())
         }
-        Limit::Reply => format!("the reply to {name} took {}, {}", size(used), of_client()),
+        Limit::Reply => {
+            format!("the reply to {name} had a size of {}, {}", size(used), of_client())
+        }
         Limit::Data => format!("znode {name} holds {}, {}", size(used), of_buffer()),
-        Limit::Request => format!("the request {name} took {}, {}", size(used), of_buffer()),
+        Limit::Request => {
+            format!("the request {name} had a size of {}, {}", size(used), of_buffer())
+        }
         Limit::Sequence => format!("the sequence counter of znode {name} {}", of_counter()),
         Limit::Version => format!("the version of znode {name} {}", of_counter()),
         Limit::Ephemerals => format!(
-            "the ephemeral znodes of session {name} take {percent} % of the {} that the paths of \
-             one session may",
+            "the ephemeral znode paths of session {name} use {percent} % of the {} per-session \
+             limit",
             size(most)
         ),
     }
@@ -129,41 +132,39 @@ fn remedy(limit: Limit) -> &'static str {
              or enlarge the disk"
         }
         Limit::Inodes => {
-            "delete files on that disk: old snapshots and logs with `oxkeeper cleanup`, and \
-             whatever else has made many"
+            "delete old snapshots and logs with `oxkeeper cleanup`, and other unneeded files on \
+             that disk"
         }
         Limit::Memory => {
             "raise the memory limit before the kernel kills the server, or delete znodes; the \
              console shows the largest subtrees"
         }
         Limit::Descriptors => {
-            "raise the limit of open files (LimitNOFILE, ulimit -n), or find the client with many \
+            "raise the open file limit (LimitNOFILE, ulimit -n), or find the client with many \
              connections and set maxClientCnxns"
         }
         Limit::ChildList => {
             "delete children or spread them over several parents, or raise jute.maxbuffer on all \
              clients and servers"
         }
-        Limit::Reply => {
-            "let the client read less at once, or raise jute.maxbuffer on all clients and servers"
-        }
+        Limit::Reply => "read less per request, or raise jute.maxbuffer on all clients and servers",
         Limit::Data => {
             "store less in one znode, or raise jute.maxbuffer on all clients and servers"
         }
         Limit::Request => {
-            "let the client send less at once, or raise jute.maxbuffer on all clients and servers"
+            "send less per request, or raise jute.maxbuffer on all clients and servers"
         }
         Limit::Sequence => {
-            "stop its users, delete the znode with its children, and create it again; behind \
-             2147483647, sequential names no longer sort in order"
+            "stop the clients that use it, then delete the znode with its children and recreate \
+             it; past 2147483647, sequential names no longer sort in order"
         }
         Limit::Version => {
-            "stop its users, delete the znode, and create it again; behind 2147483647, versions \
-             are negative, which breaks recipes that compare them"
+            "stop the clients that use it, then delete and recreate the znode; past 2147483647, \
+             versions turn negative, which breaks recipes that compare them"
         }
         Limit::Ephemerals => {
-            "let the client delete ephemeral znodes or spread them over several sessions; at the \
-             limit its creates fail with QuotaExceeded"
+            "delete ephemeral znodes or spread them over several sessions; at the limit, creates \
+             fail with QuotaExceeded"
         }
     }
 }

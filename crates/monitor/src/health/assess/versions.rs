@@ -1,5 +1,5 @@
-//! Findings about older ZooKeeper versions: members that cannot follow, and data that the version
-//! in `oxkeeper.compatibleWith` cannot read.
+//! Health checks for compatibility with older ZooKeeper versions: Java servers that cannot sync
+//! with this leader, and data that the version in `oxkeeper.compatibleWith` cannot read.
 
 use super::{ASKS_AGAIN_MS, Draft};
 use crate::health::{EnsembleFacts, Facts, Kind, Severity};
@@ -19,10 +19,10 @@ pub(super) fn incompatible_member(
         true => ("ZooKeeper 3.4", "3.4"),
         false => ("ZooKeeper", "<its version>"),
     };
-    let what = format!("server {sid} runs {program} and cannot follow: its catch-up keeps failing");
+    let what = format!("server {sid} runs {program} and repeatedly fails to sync with the leader");
     let remedy = format!(
-        "set oxkeeper.compatibleWith={version} on all Oxkeeper members and restart them. If it is \
-         set, see the logs of this server and of server {sid}"
+        "set oxkeeper.compatibleWith={version} on all Oxkeeper servers and restart them. If it is \
+         already set, check the logs of this server and of server {sid}"
     );
     is_current
         .then(|| Draft::new(Kind::MemberIncompatible, Severity::Warning, what, remedy).of(sid))
@@ -47,7 +47,7 @@ pub(super) fn newer_data(facts: &Facts) -> impl Iterator<Item = Draft> {
                 "the leader has sent transaction {zxid}, which the version in \
                  oxkeeper.compatibleWith cannot read"
             ),
-            "set the option on all Oxkeeper members, then restart this one before a rollback",
+            "set the option on all Oxkeeper servers, then restart this one before a rollback",
         )
     });
     znodes.into_iter().chain(txn)

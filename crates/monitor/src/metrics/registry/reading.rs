@@ -1,4 +1,4 @@
-//! The merged values of all threads at one moment.
+//! A point-in-time reading of all metrics, merged from the per-thread shards.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! How one thread records its metrics.
+//! Records metrics into the calling thread's shard. With a single writer, counting needs no atomic
+//! addition.
 
 use super::*;
 
@@ -21,7 +22,7 @@ impl Recorder {
         Self { shared, shard, one_thread: PhantomData }
     }
 
-    /// Returns what records several values at the same time for less.
+    /// Returns a handle that records several values with a single check for a reset.
     #[inline]
     pub fn batch(&self) -> Batch<'_> {
         Batch { recorder: self, shard: self.shard() }
