@@ -8,6 +8,7 @@
 //! finds another one, a different server has used the directory, and the copy no longer counts.
 
 use crate::dynamic::read_copy;
+use oxkeeper_zab::membership::recorded_membership;
 use oxkeeper_zab::{Config, ConfigCopy, Sid};
 use std::fs::{self, File};
 use std::io;
@@ -49,15 +50,18 @@ fn was_used_by_another(snap_dir: &Path) -> bool {
 }
 
 /// Returns the copy, prepared to count in place of the `listed` members, or `None` if those count.
-pub(crate) fn copy(me: Sid, listed: &Config, snap_dir: &Path) -> io::Result<Option<ConfigCopy>> {
-    // A member that is listed alone could never get a quorum for the removal of the others.
-    let has_others = listed.voters().any(|sid| sid != me);
-    if !has_others || !listed.members.contains_key(&me) || was_used_by_another(snap_dir) {
+/// `discarded` is `oxkeeper.discardMembership`.
+pub(crate) fn copy(
+    me: Sid,
+    listed: &Config,
+    snap_dir: &Path,
+    discarded: Option<u64>,
+) -> io::Result<Option<ConfigCopy>> {
+    if was_used_by_another(snap_dir) {
         return Ok(None);
     }
-    let mut copy = read_copy(&snap_dir.join(ConfigCopy::NAME))?;
-    copy.iter_mut().for_each(|copy| copy.outrank(listed));
-    Ok(copy)
+    let copy = read_copy(&snap_dir.join(ConfigCopy::NAME))?;
+    Ok(copy.and_then(|copy| recorded_membership(me, listed, copy, discarded)))
 }
 
 #[cfg(test)]
@@ -82,7 +86,7 @@ mod tests {
     }
 
     fn voters_at_start(listed: Config, snap_dir: &Path) -> usize {
-        let copy = copy(Sid(1), &listed, snap_dir).unwrap();
+        let copy = copy(Sid(1), &listed, snap_dir, None).unwrap();
         ConfigCopy::begin(Sid(1), listed, None, copy).in_force.voters().count()
     }
 
@@ -90,7 +94,7 @@ mod tests {
     fn the_copy_counts_beside_any_list_of_this_ensemble() {
         let directory = grown();
         for (host, listed, voters) in
-            [("zk", 2, 5), ("zk", 3, 5), ("zk", 4, 5), ("zk", 7, 5), ("zk", 1, 1), ("other", 3, 3)]
+            [("zk", 2, 5), ("zk", 3, 5), ("zk", 4, 5), ("zk", 7, 5), ("zk", 1, 5), ("other", 3, 3)]
         {
             let found = voters_at_start(members(host, listed, 0), directory.path());
             assert_eq!(found, voters, "{listed} of {host}");

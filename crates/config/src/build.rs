@@ -194,7 +194,12 @@ impl Loader {
             }
             (members, ..) => members,
         };
-        let is_distributed = members.as_ref().is_some_and(|members| self.is_distributed(members));
+        self.check_membership_options();
+        // An ensemble that has shrunk to one server stays an ensemble, so that it can grow again.
+        let has_shrunk = |members: &Config| listed.is_some() && members.version != 0;
+        let is_distributed = members
+            .as_ref()
+            .is_some_and(|members| self.is_distributed(members) || has_shrunk(members));
         let own = listed.as_ref().or(members.as_ref());
         let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own, my_id);

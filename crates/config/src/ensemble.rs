@@ -102,6 +102,8 @@ pub struct MemberOptions {
     /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each
     /// epoch.
     pub unused_counters: u32,
+    /// oxkeeper.ensembleSizeFile.
+    pub size_file: Option<PathBuf>,
     /// oraclePath.
     pub oracle_path: Option<PathBuf>,
     /// sslQuorum and portUnification.

@@ -115,6 +115,11 @@ impl ConfigCopy {
         config.with_hosts_from(&[&self.reached])
     }
 
+    /// Returns the active configuration, and then the proposed one if there is one.
+    pub fn configs(&self) -> impl Iterator<Item = &Config> {
+        [&self.in_force].into_iter().chain(&self.proposed)
+    }
+
     /// The text of the file.
     pub fn to_text(&self) -> String {
         let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();

@@ -138,6 +138,8 @@ pub struct Election {
     /// The next leader, if the last one has named it. Java's servers hold no election then, so this
     /// alone decides.
     designated: Option<Sid>,
+    /// The server whose vote a new ensemble needs (`founder-takes-part`).
+    pub(crate) founder: Option<Sid>,
     proposal: Vote,
     /// No other vote was adopted in this round.
     is_first_proposal: bool,
@@ -198,6 +200,7 @@ impl Election {
             round: 0,
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
+            founder: None,
             proposal: nobody,
             is_first_proposal: true,
             received: BTreeMap::new(),

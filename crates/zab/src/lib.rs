@@ -26,6 +26,7 @@ mod learner;
 pub mod lease;
 mod lineage;
 mod masters;
+pub mod membership;
 mod notification;
 mod old_learners;
 mod options;

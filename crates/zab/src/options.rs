@@ -67,6 +67,10 @@ pub struct PeerOptions {
     pub last_counter: u32,
     /// `reconfigEnabled`.
     pub reconfig_enabled: bool,
+    /// With `oxkeeper.autoReconfig`, the first listed voter. New servers found an ensemble only
+    /// together with it (`founder-takes-part`). It is in the list of every size, so it knows
+    /// whether the ensemble already exists.
+    pub founder: Option<Sid>,
     /// `standaloneEnabled`: a reconfiguration must leave two voters at least.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
@@ -108,6 +112,7 @@ impl PeerOptions {
             epoch_patience_ms: None,
             last_counter: u32::MAX,
             reconfig_enabled: false,
+            founder: None,
             standalone_enabled: true,
             multi_address_enabled: false,
             keeper_features: Features::NONE,

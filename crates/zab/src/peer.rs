@@ -507,6 +507,7 @@ impl Peer {
             epoch: self.shared.current,
             has_gap,
         };
+        election.founder = self.shared.required_founder();
         let successor = self.shared.successor;
         election.designate(self.shared.designated.take().or(successor));
         match successor == Some(self.shared.me()) {

@@ -328,6 +328,18 @@ impl Shared {
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
+            && self.required_founder().is_none_or(&in_favour)
+    }
+
+    /// Returns the server that every quorum of this one must include (`founder-takes-part`).
+    pub fn required_founder(&self) -> Option<Sid> {
+        // A server counts as a member from its first epoch on, even if that epoch's leader was
+        // never established. The version or a transaction proves that one was.
+        let is_founded = || {
+            self.was_member()
+                && (self.config.version != 0 || self.history.last_logged() != Zxid::ZERO)
+        };
+        self.options.founder.filter(|_| !self.is_allowed_by_operator && !is_founded())
     }
 
     /// Notes a proposed configuration. From now on its quorums are needed, too.

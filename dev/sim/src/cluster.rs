@@ -16,12 +16,14 @@ mod quiet_time;
 mod recovery;
 mod reloads;
 mod report;
+mod scaling;
 mod sessions;
 mod setup;
 mod short_faults;
 mod wires;
 
 pub use self::report::{ClusterReport, ReloadCounts};
+pub use self::scaling::Scaling;
 
 use self::clients::Socket;
 use self::disconnects::{Contact, Excuse};

@@ -5,6 +5,7 @@
 use oxkeeper_store::DiskRef;
 use oxkeeper_store::disk::{Disk, OpenMode};
 use oxkeeper_store::sim_disk::SimDisk;
+use oxkeeper_zab::membership::recorded_membership;
 use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -48,7 +49,7 @@ impl ConfigFiles {
     ///
     /// # Panics
     /// When a file is incomplete, since each is replaced atomically.
-    pub fn read(disk: &DiskRef, me: Sid) -> (Self, KnownConfigs) {
+    pub fn read(disk: &DiskRef, me: Sid, auto_reconfig: bool) -> (Self, KnownConfigs) {
         let text = |path: &Path| {
             String::from_utf8(disk.read(path).expect("a file that is there")).expect("text")
         };
@@ -67,6 +68,10 @@ impl ConfigFiles {
         // Like the server, ignores a damaged copy.
         let copy =
             disk.read(&copy).ok().and_then(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok());
+        let copy = match auto_reconfig {
+            true => copy.and_then(|copy| recorded_membership(me, &config, copy, None)),
+            false => copy,
+        };
         let known = ConfigCopy::begin(me, config, last_seen, copy);
         let (dynamic, at_once) =
             DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());

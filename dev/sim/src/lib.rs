@@ -41,7 +41,7 @@ mod strain;
 mod told;
 mod trace;
 
-pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scenario};
+pub use cluster::{Cluster, ClusterReport, FaultLog, ReloadCounts, Scaling, Scenario};
 pub use faults::{ClusterFaults, FaultKind};
 pub use model::KeeperCounts;
 pub use random::Random;

@@ -47,6 +47,8 @@ pub struct MemberOptions {
     pub force_snapshot_sync: bool,
     /// The ensemble may be reconfigured.
     pub reconfig_enabled: bool,
+    /// `oxkeeper.autoReconfig`.
+    pub auto_reconfig: bool,
     /// Followers feed observers.
     pub observer_masters: bool,
     /// Whether sessions are local to their server.
@@ -83,6 +85,8 @@ impl MemberOptions {
             last_counter: self.last_counter,
             force_snapshot_sync: self.force_snapshot_sync,
             reconfig_enabled: self.reconfig_enabled,
+            founder: self.auto_reconfig.then_some(Sid(1)),
+            standalone_enabled: !self.auto_reconfig,
             observer_masters: self.observer_masters,
             ..PeerOptions::new(sid)
         }
@@ -202,7 +206,7 @@ impl Member {
         was_more: bool,
         handed: Option<&State>,
     ) -> Result<(Self, Start), Death> {
-        let (files, mut known) = ConfigFiles::read(disk, sid);
+        let (files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
         let (store, mut tree, mut begun) = machine::open_to(
             disk,
             &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() },

@@ -15,6 +15,7 @@ use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;
 use oxkeeper_store::Store;
+use oxkeeper_zab::membership::Membership;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -48,8 +49,8 @@ pub struct Services {
     pub client_port: AtomicU16,
     /// The port for clients that takes TLS alone, if there is one.
     pub secure_client_port: Option<u16>,
-    /// With `oxkeeper.autoReconfig`: the reconfiguration that follows a start is still to be made.
-    pub is_arriving: AtomicBool,
+    /// The state of `oxkeeper.autoReconfig`, if that is set.
+    pub membership: Option<Arc<Mutex<Membership>>>,
     /// TLS handshakes of clients that are under way.
     pub tls_handshakes: Arc<AtomicUsize>,
     /// Whether the service manager knows that the server is ready. What the server shows of its
@@ -88,7 +89,9 @@ impl Services {
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
             secure_client_port: None,
-            is_arriving: AtomicBool::new(false),
+            membership: config.ensemble.as_ref().and_then(|own| {
+                Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.listed.clone()?))))
+            }),
             tls_handshakes: Arc::default(),
             is_announced: AtomicBool::new(false),
             serving_since_ms: AtomicU64::new(now_ms),

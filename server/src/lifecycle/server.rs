@@ -389,7 +389,7 @@ impl Opened {
         let restore = Arc::new(RestoreRequest::new(orders.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
         let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
-        let membership = Membership::start(&mut threads, &dispatcher, &tasks)?;
+        let membership = Membership::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
         operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
         if installed.is_some() {
             // The fronts have to know what is served before they read what was carried over.

@@ -43,6 +43,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
             is_for_3_4 && tree.any_container_or_ttl_node().is_some(),
         )
     };
+    let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
     let health = notes.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
@@ -57,6 +58,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         },
         ensemble,
         former_member: services.former_member,
+        membership_wait,
         longest_turn_ms: longest_turn_ms(dispatcher),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),
@@ -72,7 +74,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         has_newer_znodes,
         misfits: tls::in_use().iter().flat_map(|context| context.misfits()).collect(),
     });
-    Health { ports: super::ports::list(services), ..health }
+    Health { ports: super::ports::list(services), wanted_voters, ..health }
 }
 
 /// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait

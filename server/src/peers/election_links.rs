@@ -99,6 +99,8 @@ pub struct ElectionLinks {
     opening: Opening,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
+    /// With `oxkeeper.autoReconfig`, the servers in zoo.cfg. They count as members here.
+    listed: Option<Config>,
     /// The hosts of the members.
     hosts: Vec<String>,
     remotes: BTreeMap<Sid, Remote>,
@@ -213,6 +215,7 @@ impl ElectionLinks {
                 .map(|silence_ms| Duration::from_millis(silence_ms + RETRANSMIT_MS)),
             opening: Opening { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
+            listed: ensemble.listed.clone(),
             hosts: Vec::new(),
             remotes: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -249,8 +252,8 @@ impl ElectionLinks {
     /// addresses, as in Java.
     pub fn set_config(&mut self, registry: &Registry, config: &Config, next: Option<&Config>) {
         self.members.clear();
-        for (sid, member) in next.into_iter().flat_map(|next| &next.members).chain(&config.members)
-        {
+        let configs = self.listed.iter().chain(next).chain([config]);
+        for (sid, member) in configs.flat_map(|config| &config.members) {
             self.members
                 .insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
         }
@@ -275,6 +278,11 @@ impl ElectionLinks {
     /// Returns the reason to stop the server: none of its election addresses could be bound.
     pub fn failure(&self) -> Option<&ElectionFailure> {
         self.failure.as_ref()
+    }
+
+    /// Returns the configured election addresses of a server.
+    pub fn addresses(&self, sid: Sid) -> Vec<HostPort> {
+        self.members.get(&sid).cloned().unwrap_or_default()
     }
 
     /// Returns the bound addresses, with their real ports.

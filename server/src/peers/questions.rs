@@ -13,7 +13,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use oxkeeper_net::mio::{Registry, Token};
-use oxkeeper_zab::Sid;
+use oxkeeper_zab::{HostPort, Sid};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -21,6 +21,8 @@ use std::time::Duration;
 /// The size of a part of an answer, and the usual bound of a question. TCP sends as much without
 /// waiting for an acknowledgement.
 pub const PART_BYTES: usize = 12 << 10;
+/// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
+pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
 /// Bound on an answer.
 const LONGEST_ANSWER_BYTES: usize = 4 << 20;
 /// Answers whose further parts can be fetched. A new one replaces the oldest.
@@ -49,7 +51,7 @@ pub enum Missing {
 
 /// A question of another member.
 pub struct Asked {
-    from: Sid,
+    pub from: Sid,
     id: u64,
     pub question: Bytes,
 }
@@ -70,6 +72,8 @@ struct State {
     held: VecDeque<(Sid, u64, Bytes)>,
     /// Takes a question without blocking, or returns false.
     desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
+    /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
+    membership_desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
     /// The connection that a member had when it failed to take a question, and until when that
     /// counts.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
@@ -95,7 +99,9 @@ impl State {
         match letter.kind {
             Kind::Question => {
                 let asked = Asked { from, id, question: letter.content };
-                let is_taken = self.desk.as_ref().is_some_and(|desk| desk(asked));
+                let is_membership = asked.question.starts_with(MEMBERSHIP_PREFIX);
+                let desk = self.membership_desk.as_ref().filter(|_| is_membership);
+                let is_taken = desk.or(self.desk.as_ref()).is_some_and(|desk| desk(asked));
                 Some(Letter::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
             }
             Kind::More => {
@@ -184,6 +190,21 @@ impl Members {
     /// false if it is busy.
     pub fn take_questions(&self, desk: Box<dyn Fn(Asked) -> bool + Send>) {
         self.state().desk = Some(desk);
+    }
+
+    /// As [`Self::take_questions`], for those that begin with [`MEMBERSHIP_PREFIX`].
+    pub fn take_membership_requests(&self, desk: Box<dyn Fn(Asked) -> bool + Send>) {
+        self.state().membership_desk = Some(desk);
+    }
+
+    /// Returns whether this server's election port is bound.
+    pub fn is_listening(&self) -> bool {
+        self.0.lock().listening().next().is_some()
+    }
+
+    /// Returns the configured election addresses of a server.
+    pub fn election_addresses(&self, sid: Sid) -> Vec<HostPort> {
+        self.0.lock().addresses(sid)
     }
 
     pub fn answer(&self, Asked { from, id, .. }: Asked, answer: Vec<u8>) {

@@ -235,7 +235,8 @@ impl Loader {
             options: MemberOptions {
                 init_limit,
                 sync_limit,
-                standalone_enabled: self.get(rows::STANDALONE_ENABLED),
+                standalone_enabled: self.get(rows::STANDALONE_ENABLED)
+                    && !self.get(rows::AUTO_RECONFIG),
                 election_port_bind_retry,
                 quorum_cnxn_timeout_ms: self
                     .positive(rows::QUORUM_CNXN_TIMEOUT)

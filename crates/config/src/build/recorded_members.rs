@@ -18,15 +18,47 @@ impl Loader {
             ));
         }
         let snap_dir = data_dir.join("version-2");
-        let copy = auto_reconfig::copy(me, &listed, &snap_dir).unwrap_or_else(|reason| {
-            let path = snap_dir.join(ConfigCopy::NAME);
-            self.warn(format!("{}: {reason}; the server.N lines count", path.display()));
-            None
-        });
+        let discarded = self.discarded_version();
+        let copy =
+            auto_reconfig::copy(me, &listed, &snap_dir, discarded).unwrap_or_else(|reason| {
+                let path = snap_dir.join(ConfigCopy::NAME);
+                self.warn(format!("{}: {reason}; the server.N lines count", path.display()));
+                None
+            });
         let known = ConfigCopy::begin(me, listed, None, copy);
         let in_force = known.in_force.clone();
         // With `is_from_copy`, the server would bring zoo.cfg up to date.
         self.known = Some(KnownConfigs { is_from_copy: false, ..known });
         in_force
+    }
+
+    fn discarded_version(&mut self) -> Option<u64> {
+        let text = self.get(rows::DISCARD_MEMBERSHIP).filter(|text| !text.is_empty())?;
+        let origin = self.origin(rows::DISCARD_MEMBERSHIP);
+        let version = u64::from_str_radix(text.trim_start_matches("0x"), 16).ok();
+        match version {
+            Some(_) => self.warn(format!(
+                "{origin}: oxkeeper.discardMembership can lose acknowledged writes; remove it as \
+                 soon as the ensemble serves"
+            )),
+            None => self.problems.push(format!(
+                "{origin}: invalid oxkeeper.discardMembership {text:?}; expected the hexadecimal \
+                 version that the health check `membership` prints"
+            )),
+        }
+        version
+    }
+
+    /// Warns about options that need `oxkeeper.autoReconfig` if that is off.
+    pub(super) fn check_membership_options(&mut self) {
+        let is_used =
+            self.is_written(rows::ENSEMBLE_SIZE_FILE) || self.is_written(rows::DISCARD_MEMBERSHIP);
+        if is_used && !self.get(rows::AUTO_RECONFIG) {
+            self.warn(format!(
+                "{}: oxkeeper.ensembleSizeFile and oxkeeper.discardMembership have no effect \
+                 without oxkeeper.autoReconfig=true",
+                self.file.display()
+            ));
+        }
     }
 }

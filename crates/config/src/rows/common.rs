@@ -78,12 +78,29 @@ options! {
         status: Supported(Set(|c, v| c.reconfig_enabled = v.bool())),
     }
 
-    /// Members reconfigure the ensemble by themselves when they start and stop, so that the voters
-    /// follow the `server.N` lines of the members that started last. Each member after the third
-    /// leaves the ensemble while it is stopped. This implies `reconfigEnabled`, and zoo.cfg is
-    /// never rewritten. The chart for Kubernetes sets it. (Oxkeeper only.)
+    /// Servers add and remove themselves, so that the voters follow the `server.N` lines of the
+    /// servers that started last. New servers found an ensemble only together with the lowest
+    /// listed id. Implies `reconfigEnabled`; zoo.cfg is never rewritten. The Helm chart sets it.
+    /// (Oxkeeper only.)
     "oxkeeper.autoReconfig" as AUTO_RECONFIG: bool => {
         place: File, kind: StrictBool, default: "false",
+        status: EnsembleOnly(ByKey),
+    }
+
+    /// With `oxkeeper.autoReconfig`, a file with the wanted number of voters, read four times a
+    /// second. Servers beyond that number leave the voters at once, and the others remain voters
+    /// when they restart. Without it, each server after the third leaves while it is stopped.
+    /// (Oxkeeper only.)
+    "oxkeeper.ensembleSizeFile" as ENSEMBLE_SIZE_FILE: Option<PathBuf> => {
+        place: File, kind: Path,
+        status: EnsembleOnly(Set(|m, v| m.size_file = Some(v.text().into()))),
+    }
+
+    /// With `oxkeeper.autoReconfig`, discards the recorded voters if their configuration has this
+    /// hexadecimal version, and uses the `server.N` lines. This can lose acknowledged writes. The
+    /// health check `membership` prints the version. (Oxkeeper only.)
+    "oxkeeper.discardMembership" as DISCARD_MEMBERSHIP: Option<String> => {
+        place: File, kind: Text,
         status: EnsembleOnly(ByKey),
     }
 

@@ -3,6 +3,7 @@
 
 mod joining;
 mod limits;
+mod membership;
 mod versions;
 
 use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
@@ -130,6 +131,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
     drafts.extend(facts.former_member.map(|id| {
         Draft::new(Kind::MemberFiles, Severity::Warning, member_files_text(id), MEMBER_FILES_REMEDY)
     }));
+    drafts.extend(membership::finding(facts, past));
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
@@ -178,6 +180,7 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         _ => Serving::All,
     };
     Health {
+        wanted_voters: None,
         serving,
         role: own_role(facts),
         leader: facts.ensemble.as_ref().and_then(|ensemble| ensemble.leader),
@@ -637,6 +640,7 @@ mod tests {
             },
             ensemble: None,
             former_member: None,
+            membership_wait: None,
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,

@@ -58,6 +58,8 @@ pub struct Facts {
     pub ensemble: Option<EnsembleFacts>,
     /// On a standalone server, the id of the member whose data directory it has.
     pub former_member: Option<i64>,
+    /// What `oxkeeper.autoReconfig` waits for.
+    pub membership_wait: Option<oxkeeper_zab::membership::Wait>,
     /// Duration so far of the longest event loop iteration in progress.
     pub longest_turn_ms: u64,
     /// Since when pending output has exceeded its memory budget.

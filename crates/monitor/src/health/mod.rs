@@ -61,6 +61,7 @@ kinds! {
     AddressDiffers  "address-differs" "A later configuration has this member at another address.";
     AwaitingDisk    "awaiting-disk"  "This server cannot vote until its transaction log is \
                                       flushed.";
+    Membership      "membership"     "`oxkeeper.autoReconfig` waits for other servers or for DNS.";
     NoQuorum        "no-quorum"      "Too few voters are connected to elect a leader.";
     Electing        "electing"       "No leader is elected yet, although enough voters are connected.";
     CatchingUp      "catching-up"    "The member is being synchronised, or waits as a leader for others that are.";
@@ -204,6 +205,8 @@ pub struct MemberHealth {
 /// The result of all health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
+    /// The number in `oxkeeper.ensembleSizeFile`.
+    pub wanted_voters: Option<usize>,
     /// What clients get.
     pub serving: Serving,
     /// The role.
@@ -240,6 +243,7 @@ impl Health {
         };
         let findings = vec![finding];
         Self {
+            wanted_voters: None,
             serving: Serving::None,
             role: ShownRole::Looking,
             leader: None,

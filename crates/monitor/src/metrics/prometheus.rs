@@ -326,6 +326,8 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
             .plain(flag(health.finding(Kind::DiskFull).is_some())),
         gauge("oxkeeper_missing_members", "Ensemble members that this server cannot reach.")
             .plain(health.missing() as f64),
+        gauge("oxkeeper_wanted_voters", "The number in oxkeeper.ensembleSizeFile, or 0.")
+            .plain(health.wanted_voters.unwrap_or(0) as f64),
         findings,
         build,
     ]

@@ -60,7 +60,9 @@ impl Leading {
 
     /// Returns whether a learner is a voter that only its promise of a later epoch keeps outside.
     fn is_worth_an_election(&self, shared: &Shared, learner: &Learner) -> bool {
-        if !shared.quorum.is_voter(learner.sid)
+        // With `oxkeeper.autoReconfig` a follower becomes a voter only after it has joined.
+        let will_vote = shared.options.founder.is_some() && !learner.is_observer;
+        if !(shared.quorum.is_voter(learner.sid) || will_vote)
             || learner.accepted <= self.epoch
             || learner.accepted >= MAX_EPOCH / 2
         {

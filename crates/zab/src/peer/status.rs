@@ -211,6 +211,11 @@ impl Peer {
         }
     }
 
+    /// See [`crate::PeerOptions::founder`]; `None` once this server has been part of an ensemble.
+    pub(crate) fn required_founder(&self) -> Option<Sid> {
+        self.shared.required_founder()
+    }
+
     /// The number of this server.
     pub fn me(&self) -> Sid {
         self.shared.me()

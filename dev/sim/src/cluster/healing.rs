@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// Ends all faults.
-    fn repair(&mut self) {
+    pub(super) fn repair(&mut self) {
         self.faults = ClusterFaults::default();
         self.is_healing = true;
         for member in self.hosts.iter_mut().filter_map(|host| host.member.as_mut()) {
@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     /// Counts a run that the known limit of reconfigurations has stopped.
-    fn note_stuck(&mut self) {
+    pub(super) fn note_stuck(&mut self) {
         trace!("stuck: {}", self.roles());
         for (at, member) in
             self.hosts.iter().enumerate().filter_map(|(at, host)| Some((at, host.member.as_ref()?)))

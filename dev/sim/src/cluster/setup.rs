@@ -16,6 +16,7 @@ fn draw_options(
         last_counter: u32::MAX,
         force_snapshot_sync: random.one_in(8),
         reconfig_enabled,
+        auto_reconfig: false,
         observer_masters,
         local_sessions: LocalSessions::Off,
         outstanding_limit: [1000, 1000, 1000, 3][random.below(4) as usize],

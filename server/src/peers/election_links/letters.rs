@@ -5,6 +5,7 @@
 //! ZooKeeper and Oxkeeper 0.1.0 ignore.
 
 use super::ElectionLinks;
+use crate::peers::questions::MEMBERSHIP_PREFIX;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::Sid;
@@ -107,10 +108,13 @@ impl ElectionLinks {
     }
 
     /// Returns the letters since the last call. Those of servers outside the configuration are
-    /// dropped.
+    /// dropped, except for membership requests: their sender may be about to join, or have left.
     pub fn take_letters(&mut self) -> Vec<(Sid, Letter)> {
         let mut letters = std::mem::take(&mut self.letters);
-        letters.retain(|(from, _)| self.members.contains_key(from));
+        letters.retain(|(from, letter)| {
+            self.members.contains_key(from)
+                || (letter.kind == Kind::Question && letter.content.starts_with(MEMBERSHIP_PREFIX))
+        });
         letters
     }
 }

@@ -1,0 +1,358 @@
+//! The decisions of `oxkeeper.autoReconfig`: when a server joins the voters, leaves them, reports
+//! readiness and exits. The server and the simulator both run this module.
+//!
+//! An orchestrator resizes an ensemble by starting and stopping servers with different `server.N`
+//! lists, whose majorities need not overlap. So a list only says who is wanted. The voters change
+//! by ordinary reconfigurations, and safety does not depend on when those are requested. It depends
+//! on two rules: [`recorded_membership`] and [`crate::PeerOptions::founder`].
+//!
+//! A stopping server is not told whether it will return. If the orchestrator signals the wanted
+//! size, exactly the surplus servers leave. Otherwise every server after the third assumes that the
+//! ensemble shrinks, and joins again if it is restarted.
+
+mod status;
+#[cfg(test)]
+mod tests;
+mod view;
+mod wait;
+
+pub use status::{Answer, Answers, Status};
+pub use view::View;
+pub use wait::Wait;
+
+use crate::config::Config;
+use crate::config_copy::ConfigCopy;
+use crate::quorum::Sid;
+use std::collections::BTreeSet;
+
+/// Without a size signal, so many servers remain voters while they are stopped. With fewer, one
+/// disk could hold the only copy of a write.
+const PERMANENT_VOTERS: usize = 3;
+/// How long a stop may wait for a reconfiguration. Kubernetes kills a pod after 30 s by default.
+pub const STOP_TIMEOUT_MS: u64 = 15_000;
+/// Servers that are stopped together get their signals within this time.
+const STOP_SKEW_MS: u64 = 500;
+/// Consecutive successful checks before a server is ready. Each DNS replica has its own cache, so
+/// one fresh answer does not prove that the next is fresh.
+const REACHABILITY_CHECKS: u32 = 3;
+
+/// Returns the record of the voters, prepared to override the `listed` servers at startup, or
+/// `None` if the list applies. `discarded` is the version that the operator has given up.
+pub fn recorded_membership(
+    me: Sid,
+    listed: &Config,
+    mut record: ConfigCopy,
+    discarded: Option<u64>,
+) -> Option<ConfigCopy> {
+    // `record-outranks-list`: a server that is listed alone may drop its peers only if they could
+    // not commit without it, as when two shrink to one. Otherwise they may hold later writes.
+    let is_in_every_quorum = |config: &Config| !config.quorum().is_reached(|sid| sid != me);
+    let is_alone = |config: &Config| config.voters().eq([me]);
+    let drops_peers = is_alone(listed)
+        && record.configs().all(is_in_every_quorum)
+        && !record.configs().all(is_alone);
+    let is_discarded = record.configs().next().map(|config| config.version) == discarded;
+    if drops_peers || is_discarded || !listed.members.contains_key(&me) {
+        return None;
+    }
+    record.outrank(listed);
+    Some(record)
+}
+
+/// What the caller of [`Membership::step`] does before the next step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Nothing is expected to change soon.
+    Idle,
+    /// Something is in progress.
+    Retry,
+    /// Ask for the [`Status`] of these servers, and pass their answers to the next step.
+    Poll {
+        /// The servers to ask.
+        servers: Vec<Sid>,
+        /// Whether each is to connect to this server's election port first.
+        probes: bool,
+    },
+    /// Transfer the leadership to this follower.
+    Transfer(Sid),
+    /// Request these members, on the condition that the version is still the active one.
+    Reconfigure(Config),
+    /// Let the process exit.
+    Exit,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Corrects its own line and removes unlisted servers. It does so only after a start: later,
+    /// other servers may have a more recent list.
+    Joining,
+    /// Counts the consecutive checks in which all serving peers have reached it.
+    Verifying(u32),
+    Ready,
+}
+
+/// The membership state of one server process.
+#[derive(Debug)]
+pub struct Membership {
+    me: Sid,
+    listed: Config,
+    wanted_size: Option<usize>,
+    phase: Phase,
+    stopping_since_ms: Option<u64>,
+    /// A server with a shorter list has removed this one, so the ensemble is shrinking.
+    was_removed: bool,
+    /// The last epoch in which this server tried a leadership transfer.
+    transfer_epoch: Option<i64>,
+    /// The outcome of the last poll, if it prevented progress.
+    blocked: Option<Wait>,
+}
+
+impl Membership {
+    /// Returns the state of a server that has just started with these `server.N` lines.
+    pub fn new(me: Sid, listed: Config) -> Self {
+        Self {
+            me,
+            listed,
+            wanted_size: None,
+            phase: Phase::Joining,
+            stopping_since_ms: None,
+            was_removed: false,
+            transfer_epoch: None,
+            blocked: None,
+        }
+    }
+
+    /// Sets the number of voters that the orchestrator has signalled.
+    pub fn set_wanted_size(&mut self, size: usize) {
+        self.wanted_size = Some(size);
+    }
+
+    /// The last signalled number of voters.
+    pub fn wanted_size(&self) -> Option<usize> {
+        self.wanted_size
+    }
+
+    /// Notes that the process was asked to stop. It serves and votes until [`Action::Exit`].
+    pub fn stop(&mut self, now_ms: u64) {
+        self.stopping_since_ms.get_or_insert(now_ms);
+    }
+
+    /// Whether a rollout may stop the next server. Once true, it stays true.
+    pub fn is_ready(&self) -> bool {
+        self.phase == Phase::Ready
+    }
+
+    /// Returns this server's answer to a poll.
+    pub fn status(&self, view: &View, reaches_sender: bool) -> Status {
+        Status {
+            leader: view.leader,
+            is_stopping: self.stopping_since_ms.is_some(),
+            is_leaving: self.is_leaving(&view.config),
+            reaches_sender,
+            followers: view.followers.clone(),
+        }
+    }
+
+    /// Returns what this server waits for, as far as the cause is `oxkeeper.autoReconfig`.
+    pub fn wait(&self, view: &View) -> Option<Wait> {
+        if view.leader.is_some() {
+            let surplus = self.wanted_size.filter(|_| self.is_surplus(&view.config, self.me));
+            return self.blocked.clone().or(surplus.map(Wait::Surplus));
+        }
+        let voters = || view.config.voters().chain(view.proposed.iter().flat_map(Config::voters));
+        let is_unlisted = |sid: Sid| !self.listed.members.contains_key(&sid);
+        if voters().any(is_unlisted) {
+            return Some(Wait::RecordedVoters {
+                voters: voters().collect(),
+                version: view.config.version,
+            });
+        }
+        view.founder.filter(|founder| *founder != self.me).map(Wait::Founder)
+    }
+
+    /// Decides what to do next. `answers` are those to the [`Action::Poll`] of the previous step.
+    pub fn step(&mut self, now_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
+        if let Some(since_ms) = self.stopping_since_ms {
+            return self.step_stopping(now_ms.saturating_sub(since_ms), view, answers);
+        }
+        if !view.is_stable() {
+            return Action::Retry;
+        }
+        // A leader without the option gives the configuration no version, and changes nothing.
+        let change = (view.config.version != 0).then(|| self.change(view, answers)).flatten();
+        change.unwrap_or_else(|| self.verify(view, answers))
+    }
+
+    /// Returns the next step towards the wanted members, if one is possible.
+    fn change(&mut self, view: &View, answers: Option<&Answers>) -> Option<Action> {
+        let config = &view.config;
+        let (is_joining, is_member) =
+            (self.phase == Phase::Joining, config.members.contains_key(&self.me));
+        let mut next = config.clone();
+        if !self.is_surplus(config, self.me) && (is_joining || !is_member) {
+            // A voter that nobody can connect to would only raise the quorum.
+            if !is_member && !view.is_listening {
+                self.blocked = Some(Wait::OwnAddress);
+                return Some(Action::Idle);
+            }
+            self.was_removed |= !is_joining;
+            next.members.insert(self.me, self.listed.members.get(&self.me)?.clone());
+        }
+        let is_unwanted = |sid: Sid| {
+            self.is_surplus(config, sid) || (is_joining && !self.listed.members.contains_key(&sid))
+        };
+        let mut blocked = None;
+        if config.members.keys().any(|sid| is_unwanted(*sid)) {
+            let Some(answers) = answers else { return Some(self.poll(view)) };
+            let is_up = |sid: Sid| sid == self.me || answers.is_serving(sid);
+            let wanted = without(&next, is_unwanted);
+            if wanted.quorum().is_reached(is_up) {
+                // The signal reaches each server at its own time. A running server leaves when it
+                // has read the signal itself, since it would otherwise join again at once.
+                let decides_itself =
+                    |sid| self.wanted_size.is_some() && sid != self.me && is_up(sid);
+                next = without(&next, |sid| is_unwanted(sid) && !decides_itself(sid));
+            } else {
+                blocked =
+                    Some(Wait::Remaining(wanted.voters().filter(|sid| !is_up(*sid)).collect()));
+            }
+        }
+        if is_joining || self.is_ready() {
+            self.blocked = blocked;
+        }
+        if next.members != config.members {
+            return Some(self.reconfigure(view, next, answers));
+        }
+        (is_joining && self.blocked.is_some()).then_some(Action::Idle)
+    }
+
+    /// Checks that the serving peers can connect to this server (`ready-means-reachable`). A new
+    /// pod can follow a leader while DNS still returns its old address, but cannot take over.
+    fn verify(&mut self, view: &View, answers: Option<&Answers>) -> Action {
+        let passed = match self.phase {
+            Phase::Joining => 0,
+            Phase::Verifying(passed) => passed,
+            Phase::Ready => return Action::Idle,
+        };
+        self.phase = Phase::Verifying(passed);
+        let Some(answers) = answers else { return self.poll(view) };
+        let is_member = view.config.members.contains_key(&self.me);
+        self.blocked = match answers.other_leader(view) {
+            Some(wait) => Some(wait),
+            None if !is_member => None,
+            None if !view.is_listening => Some(Wait::OwnAddress),
+            None => Some(answers.unable_to_reach(self.me, view))
+                .filter(|servers| !servers.is_empty())
+                .map(Wait::Unreachable),
+        };
+        let action;
+        (self.phase, action) = match self.blocked {
+            Some(_) => (Phase::Verifying(0), Action::Idle),
+            None if passed + 1 < REACHABILITY_CHECKS => {
+                (Phase::Verifying(passed + 1), Action::Retry)
+            }
+            None => (Phase::Ready, Action::Idle),
+        };
+        action
+    }
+
+    fn step_stopping(&mut self, waited_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
+        let config = &view.config;
+        let is_leaving = self.is_leaving(config);
+        let is_involved = is_leaving || config.voters().any(|sid| self.may_leave(config, sid));
+        let has_left = !config.members.contains_key(&self.me) && view.is_stable();
+        if !is_involved || has_left || config.version == 0 || waited_ms >= STOP_TIMEOUT_MS {
+            return Action::Exit;
+        }
+        // Otherwise the first server of a full shutdown would leave, and the ensemble could not
+        // restart with just any majority.
+        if waited_ms < STOP_SKEW_MS {
+            return Action::Retry;
+        }
+        let Some(answers) = answers else { return self.poll(view) };
+        let has_answered = |sid| sid == self.me || answers.has_answered(sid);
+        let stays = |sid| answers.has_answered(sid) && !answers.says(sid, |it| it.is_stopping);
+        let is_full_stop = !config.voters().any(stays) && self.wanted_size.is_none();
+        if is_full_stop || !config.quorum().is_reached(has_answered) {
+            return Action::Exit;
+        }
+        let leaves = |sid| sid == self.me || answers.says(sid, |it| it.is_leaving);
+        // Those that leave need the answer and the vote of this server. And a server that has left
+        // waits for a leader, since the others may need its vote to learn of its removal.
+        if !is_leaving || !view.is_stable() {
+            let is_needed = is_leaving || config.voters().any(|sid| sid != self.me && leaves(sid));
+            return if is_needed { Action::Retry } else { Action::Exit };
+        }
+        let is_needed = !config.quorum().is_reached(stays);
+        let is_gone = |sid| is_needed && !has_answered(sid) && self.may_leave(config, sid);
+        let next = without(config, |sid| leaves(sid) || is_gone(sid));
+        // `leave-keeps-tolerance`: while a remaining voter is down, the quorum may need this
+        // server when it returns, and it could not join again without a quorum.
+        let is_serving = |sid| answers.is_serving(sid);
+        let is_safe = next.quorum().is_reached(is_serving)
+            && (self.wanted_size.is_some() || next.voters().all(is_serving));
+        if !is_safe {
+            // If others stop too, this may be a shrink in which a remaining voter is restarting.
+            let others_stop = config.voters().any(|sid| answers.says(sid, |it| it.is_stopping));
+            let may_recover = next.voters().all(has_answered) || (is_needed && others_stop);
+            return if may_recover { Action::Retry } else { Action::Exit };
+        }
+        if view.leader.is_some_and(|leader| leader != self.me && leaves(leader)) {
+            // That leader transfers the leadership first.
+            return Action::Retry;
+        }
+        self.reconfigure(view, next, Some(answers))
+    }
+
+    fn reconfigure(&mut self, view: &View, next: Config, answers: Option<&Answers>) -> Action {
+        // A leader that removes itself pauses writes, and may name a successor that is stopping.
+        // One that takes no clients cannot send itself the request. The lowest id is preferred
+        // because a StatefulSet restarts it last.
+        let must_follow = !next.is_voter(self.me) || !view.takes_clients;
+        let is_fit = |sid: &&Sid| {
+            next.is_voter(**sid) && !answers.is_some_and(|all| all.says(**sid, |it| it.is_stopping))
+        };
+        match view.successors.iter().find(is_fit) {
+            Some(successor) if must_follow && self.transfer_epoch != Some(view.epoch) => {
+                self.transfer_epoch = Some(view.epoch);
+                Action::Transfer(*successor)
+            }
+            _ => Action::Reconfigure(next),
+        }
+    }
+
+    fn poll(&self, view: &View) -> Action {
+        let probes = !self.is_ready() && self.stopping_since_ms.is_none();
+        // A listed server that is no member may belong to a second ensemble.
+        let listed = self.listed.voters().filter(|_| probes);
+        let mut servers: BTreeSet<Sid> =
+            view.config.members.keys().copied().chain(listed).collect();
+        servers.remove(&self.me);
+        Action::Poll { servers: servers.into_iter().collect(), probes }
+    }
+
+    /// Returns whether a voter is beyond the signalled size, in the order of server ids.
+    fn is_surplus(&self, config: &Config, sid: Sid) -> bool {
+        let known: BTreeSet<Sid> = self.listed.voters().chain(config.voters()).collect();
+        self.wanted_size.is_some_and(|size| known.into_iter().skip(size).any(|other| other == sid))
+    }
+
+    /// Returns whether a server is expected to leave when it stops.
+    fn may_leave(&self, config: &Config, sid: Sid) -> bool {
+        match self.wanted_size {
+            Some(_) => self.is_surplus(config, sid),
+            None => !self.listed.voters().take(PERMANENT_VOTERS).any(|voter| voter == sid),
+        }
+    }
+
+    fn is_leaving(&self, config: &Config) -> bool {
+        let is_unwanted = self.was_removed && self.wanted_size.is_none();
+        self.stopping_since_ms.is_some() && (is_unwanted || self.may_leave(config, self.me))
+    }
+}
+
+fn without(config: &Config, is_removed: impl Fn(Sid) -> bool) -> Config {
+    let mut config = config.clone();
+    config.members.retain(|sid, _| !is_removed(*sid));
+    config
+}

@@ -1,0 +1,101 @@
+//! Why `oxkeeper.autoReconfig` holds a server back, with the texts for the health check.
+
+use crate::quorum::Sid;
+use std::collections::BTreeSet;
+
+/// What a server waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// It is new, and founds no ensemble without this first listed server.
+    Founder(Sid),
+    /// It needs a quorum of its recorded voters, some of which are no longer listed.
+    RecordedVoters {
+        /// The voters of the active and the proposed configuration.
+        voters: BTreeSet<Sid>,
+        /// The version of the active one.
+        version: u64,
+    },
+    /// The smaller ensemble would have no quorum while these servers are down.
+    Remaining(BTreeSet<Sid>),
+    /// It is beyond this signalled size, and waits to be stopped.
+    Surplus(usize),
+    /// Its election port is not bound.
+    OwnAddress,
+    /// These serving voters cannot connect to it.
+    Unreachable(BTreeSet<Sid>),
+    /// A listed server serves under another leader.
+    OtherLeader {
+        /// The listed server.
+        server: Sid,
+        /// Its leader.
+        leader: Sid,
+    },
+}
+
+impl Wait {
+    /// Returns the problem and the remedy, each in lower case and without a final period.
+    pub fn describe(&self) -> (String, String) {
+        const DNS: &str = "wait until cached DNS entries expire. If this persists, check that the \
+                           host in this server's server.N line resolves to this server, and that \
+                           firewalls allow its election port";
+        match self {
+            Self::Founder(first) => (
+                format!(
+                    "this server is new and waits for a leader; it founds an ensemble only \
+                     together with server {first}, which may hold existing data"
+                ),
+                format!(
+                    "start server {first} and a majority, and check the network between them. To \
+                     found an ensemble without server {first} and its data, restart the others \
+                     with db.autocreate=true, and remove that option afterwards"
+                ),
+            ),
+            Self::RecordedVoters { voters, version } => (
+                format!(
+                    "waiting for a quorum of the recorded voters ({}); those that are no longer \
+                     listed may hold acknowledged writes",
+                    named(voters)
+                ),
+                format!(
+                    "start them again, and shrink the ensemble while they run. To give up their \
+                     writes instead, move the data directories of the unlisted servers aside, and \
+                     restart all listed servers together with \
+                     oxkeeper.discardMembership={version:x}"
+                ),
+            ),
+            Self::Remaining(down) => (
+                format!(
+                    "cannot shrink the ensemble: the remaining voters have no quorum without {}",
+                    named(down)
+                ),
+                format!("start {}, or return to the previous size", named(down)),
+            ),
+            Self::Surplus(size) => (
+                format!("this server is not wanted as a voter: the wanted ensemble size is {size}"),
+                "stop this server, or raise the number in oxkeeper.ensembleSizeFile".to_owned(),
+            ),
+            Self::OwnAddress => {
+                ("not ready: the election port cannot be bound yet".to_owned(), DNS.to_owned())
+            }
+            Self::Unreachable(servers) => (
+                format!("not ready: {} cannot connect to this server", named(servers)),
+                DNS.to_owned(),
+            ),
+            Self::OtherLeader { server, leader } => (
+                format!(
+                    "possible split brain: server {server} serves under a different leader, \
+                     server {leader}"
+                ),
+                "compare the servers with `oxkeeper status`. If there are two ensembles, stop the \
+                 one with the wrong data, move its version-2 directories aside, and start its \
+                 servers again"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+fn named(servers: &BTreeSet<Sid>) -> String {
+    let ids: Vec<String> = servers.iter().map(Sid::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "server" } else { "servers" }, ids.join(", "))
+}

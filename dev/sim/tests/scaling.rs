@@ -1,0 +1,23 @@
+//! Ensembles with `oxkeeper.autoReconfig` change their size in the simulator.
+//!
+//! `OXKEEPER_SEED` sets the first seed, and `OXKEEPER_SCALING_SEEDS` their number.
+
+use oxkeeper_sim::Scaling;
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect(variable))
+}
+
+#[test]
+fn any_change_of_size_keeps_one_history() {
+    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 24));
+    let (mut failed, mut reconfigurations) = (Vec::new(), 0);
+    for seed in first..first + count {
+        match std::panic::catch_unwind(|| Scaling::run(seed)) {
+            Ok(committed) => reconfigurations += committed as u64,
+            Err(_) => failed.push(seed),
+        }
+    }
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    assert!(reconfigurations > count, "{reconfigurations} reconfigurations");
+}

@@ -1,0 +1,66 @@
+//! Sends and answers the status requests of `oxkeeper.autoReconfig` on the election connections.
+
+use super::Context;
+use crate::peers::probe;
+use crate::peers::questions::{Asked, MEMBERSHIP_PREFIX, Missing};
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{Place, ThreadGroup};
+use oxkeeper_zab::membership::{Answer, Answers};
+use oxkeeper_zab::{HostPort, Sid};
+use std::sync::mpsc::{channel, sync_channel};
+use std::thread;
+use std::time::Duration;
+
+/// Ends a request whose receiver is to connect to the sender's election port.
+const PROBE_SUFFIX: &[u8] = b" probe";
+/// Bound on queued requests. Each peer has one outstanding.
+const MAX_QUEUED: usize = 32;
+/// Packets for the address of a deleted pod vanish, and other requests wait meanwhile.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Asks these servers for their status.
+pub(super) fn ask(context: &Context, servers: &[Sid], probes: bool) -> Answers {
+    let request = [MEMBERSHIP_PREFIX, if probes { PROBE_SUFFIX } else { b"" }].concat();
+    let is_stopping = || context.dispatcher.services.is_stopping();
+    let outcomes = context.peers.ask(servers, request.into(), is_stopping);
+    let answers = servers.iter().zip(outcomes).filter_map(|(sid, outcome)| match outcome {
+        Ok(response) => Some((*sid, Answer::decode(&response))),
+        Err(Missing::Silent) => Some((*sid, Answer::Silent)),
+        Err(Missing::Unreachable | Missing::Busy) => None,
+    });
+    Answers(answers.collect())
+}
+
+/// Starts the thread that answers. It is not the one that asks, since two servers would then wait
+/// for each other.
+pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), Failure> {
+    let (sender, requests) = sync_channel::<Option<Asked>>(MAX_QUEUED);
+    let for_stop = sender.clone();
+    context.peers.take_membership_requests(Box::new(move |it| sender.try_send(Some(it)).is_ok()));
+    let body = move || {
+        let is_running = |_: &Asked| !context.dispatcher.services.is_stopping();
+        for request in requests.iter().map_while(|request| request.filter(is_running)) {
+            let reaches_sender = request.question.ends_with(PROBE_SUFFIX)
+                && can_connect(context.peers.election_addresses(request.from));
+            let view = context.view();
+            let status = unpoisoned(context.state.lock()).status(&view, reaches_sender);
+            context.peers.answer(request, status.encode());
+        }
+    };
+    let stop = move || drop(for_stop.send(None));
+    threads.spawn_until(Place::FourLetterWords, "MemberStatus", stop, body).map(drop)
+}
+
+/// Returns whether one of the addresses accepts a connection. A DNS lookup cannot be cancelled, so
+/// each attempt has a thread of its own.
+fn can_connect(addresses: Vec<HostPort>) -> bool {
+    let (sender, connected) = channel();
+    for address in addresses {
+        let sender = sender.clone();
+        let attempt = move || probe::connect(&address, None).map(|()| sender.send(()));
+        let _ = thread::Builder::new().name("Resolver".to_owned()).spawn(attempt);
+    }
+    drop(sender);
+    connected.recv_timeout(PROBE_TIMEOUT).is_ok()
+}

@@ -1,0 +1,58 @@
+//! Reads `oxkeeper.ensembleSizeFile`, in which an orchestrator signals the wanted number of voters.
+
+use log::{info, warn};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::PathBuf;
+
+const MAX_BYTES: u64 = 256;
+
+pub(super) struct SizeFile {
+    path: PathBuf,
+    /// The last outcome, so that each change is logged once.
+    last: Option<Result<usize, String>>,
+}
+
+impl SizeFile {
+    pub fn new(path: PathBuf) -> Self {
+        Self { path, last: None }
+    }
+
+    /// Returns the size, or `None` if the file is missing or invalid, as it may be while it is
+    /// being replaced.
+    pub fn read(&mut self) -> Option<usize> {
+        let text = File::open(&self.path).and_then(|file| io::read_to_string(file.take(MAX_BYTES)));
+        let outcome = text.map_err(|error| error.to_string()).and_then(|text| parse(&text));
+        if self.last.as_ref() != Some(&outcome) {
+            let path = self.path.display();
+            match &outcome {
+                Ok(size) => info!("Wanted ensemble size is {size}, from {path}"),
+                Err(error) => warn!(
+                    "Cannot read oxkeeper.ensembleSizeFile {path}: {error}. The last valid size, \
+                     if any, still applies"
+                ),
+            }
+        }
+        self.last.insert(outcome).clone().ok()
+    }
+}
+
+fn parse(text: &str) -> Result<usize, String> {
+    let size = text.trim_start_matches('\u{feff}').trim().parse().ok().filter(|size| *size > 0);
+    size.ok_or_else(|| "expected one positive integer".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_one_positive_integer_is_a_size() {
+        for text in ["3", "3\n", "\u{feff} 3\r\n"] {
+            assert_eq!(parse(text), Ok(3), "{text:?}");
+        }
+        for text in ["", "0", "-1", "3.0", "3\n5", "three", "3\0"] {
+            assert!(parse(text).is_err(), "{text:?}");
+        }
+    }
+}
