@@ -1,0 +1,131 @@
+//! Resizes an ensemble of real processes with `oxkeeper.autoReconfig`. The simulator covers the
+//! orders and faults; this covers the options, the threads and the health check.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::{Child, Command};
+
+use oxkeeper_driver::client::CreateMode;
+use oxkeeper_driver::{Acl, Security, ZooKeeper, ask};
+use oxkeeper_testkit::ports::free_port;
+use oxkeeper_testkit::{TIMEOUT, wait_until};
+
+struct Ensemble {
+    directory: tempfile::TempDir,
+    /// The client, quorum and election port of each server.
+    ports: [[u16; 3]; 3],
+    running: BTreeMap<usize, Child>,
+}
+
+impl Ensemble {
+    fn new() -> Self {
+        let ports = [[(); 3]; 3].map(|ports| ports.map(|()| free_port().unwrap()));
+        Self { directory: tempfile::tempdir().unwrap(), ports, running: BTreeMap::new() }
+    }
+
+    fn start(&mut self, id: usize, listed: usize, option: &str) {
+        let home = self.directory.path().join(id.to_string());
+        fs::create_dir_all(&home).unwrap();
+        fs::write(home.join("myid"), id.to_string()).unwrap();
+        let mut text = format!(
+            "dataDir=.\ntickTime=500\ninitLimit=40\nsyncLimit=20\nadmin.enableServer=false\n\
+             standaloneEnabled=false\n4lw.commands.whitelist=*\noxkeeper.autoReconfig=true\n\
+             oxkeeper.ensembleSizeFile=../size\n{option}\n"
+        );
+        for (id, [client, quorum, election]) in (1..=listed).zip(self.ports) {
+            text += &format!("server.{id}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n");
+        }
+        fs::write(home.join("zoo.cfg"), text).unwrap();
+        let log = File::create(home.join("log")).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        command.arg("./zoo.cfg").current_dir(home).stdout(log.try_clone().unwrap()).stderr(log);
+        self.running.insert(id, command.spawn().unwrap());
+    }
+
+    fn kill_all(&mut self) {
+        for mut process in std::mem::take(&mut self.running).into_values() {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+
+    fn address(&self, id: usize) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.ports[id - 1][0]).into()
+    }
+
+    /// Waits until the response to a four-letter command contains a text. Returns what follows it.
+    fn expect(&self, id: usize, command: &str, text: &str) -> String {
+        let mut rest = None;
+        wait_until(format!("{command} of server {id} has {text:?}"), || {
+            let response =
+                ask(&Security::default(), "localhost", self.address(id), command, TIMEOUT);
+            rest = response.ok().and_then(|all| Some(all.split_once(text)?.1.to_owned()));
+            rest.is_some()
+        });
+        rest.unwrap()
+    }
+
+    fn connect(&self, id: usize) -> ZooKeeper {
+        let client = ZooKeeper::connect(&self.address(id).to_string(), 10_000).unwrap();
+        assert!(client.wait_connected(TIMEOUT).is_connected());
+        client
+    }
+
+    fn create(&self, id: usize, path: &str) {
+        self.connect(id).create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    }
+}
+
+impl Drop for Ensemble {
+    fn drop(&mut self) {
+        self.kill_all();
+        for id in (1..=3).filter(|_| std::thread::panicking()) {
+            let log = fs::read_to_string(self.directory.path().join(format!("{id}/log")));
+            eprintln!("server {id}:\n{}", log.unwrap_or_default());
+        }
+    }
+}
+
+#[test]
+fn one_server_grows_to_three_and_shrinks_on_the_signal() {
+    let mut ensemble = Ensemble::new();
+    ensemble.start(1, 1, "");
+    ensemble.create(1, "/first");
+    ensemble.kill_all();
+    for id in [2, 3] {
+        ensemble.start(id, 3, "");
+    }
+    // A wait becomes critical only after the two have had ample time to elect a leader.
+    ensemble.expect(3, "hlth", "critical");
+    ensemble.expect(3, "hlth", "only together with server 1");
+    ensemble.start(1, 3, "");
+    ensemble.expect(3, "mntr", "zk_quorum_size\t3");
+    ensemble.create(3, "/first/second");
+
+    fs::write(ensemble.directory.path().join("size"), "1\n").unwrap();
+    ensemble.expect(1, "mntr", "zk_quorum_size\t1");
+    ensemble.create(1, "/first/second/third");
+    ensemble.kill_all();
+    ensemble.start(1, 1, "");
+    ensemble.create(1, "/first/second/third/fourth");
+}
+
+#[test]
+fn the_overrides_that_health_names_work() {
+    let mut ensemble = Ensemble::new();
+    for id in [2, 3] {
+        ensemble.start(id, 3, "db.autocreate=true");
+    }
+    ensemble.create(2, "/first");
+    ensemble.start(1, 3, "");
+    ensemble.create(1, "/first/second");
+    ensemble.kill_all();
+
+    ensemble.start(1, 1, "");
+    let rest = ensemble.expect(1, "hlth", "oxkeeper.discardMembership=");
+    let version: String = rest.chars().take_while(char::is_ascii_hexdigit).collect();
+    ensemble.kill_all();
+    ensemble.start(1, 1, &format!("oxkeeper.discardMembership={version}"));
+    ensemble.create(1, "/first/third");
+}
