@@ -146,7 +146,7 @@ impl Scaling {
                 }
                 52 => self.partition(host),
                 53 => self.partition(0),
-                54..60 if self.pods[host].is_none() => self.delete_volume(host),
+                54..90 if self.pods[host].is_none() => self.delete_volume(host),
                 _ => {}
             }
             self.step();
@@ -164,16 +164,23 @@ impl Scaling {
         }
     }
 
-    /// Deletes the volume of a removed server, once all voters know of the removal.
+    /// Deletes a volume if all other voters are intact, agree on the voters and are a quorum. The
+    /// first server keeps its own: empty and among new servers, it looks like a first start.
     fn delete_volume(&mut self, host: usize) {
         let config = self.cluster.oracle.config();
         let knows = |sid: Sid| {
             self.cluster.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| {
                 let known = [member.peer().config(), member.peer().last_seen_config()];
-                !member.has_work() && known.iter().all(|it| it.version == config.version)
+                member.is_serving
+                    && !member.has_work()
+                    && known.iter().all(|it| it.version == config.version)
             })
         };
-        if config.voters().all(knows) {
+        let is_other = |sid: Sid| sid != sid_of(host);
+        if host > 0
+            && decide(config, is_other)
+            && config.voters().filter(|sid| is_other(*sid)).all(knows)
+        {
             trace!("{host}: loses its volume");
             self.cluster.hosts[host].disk = layout::empty_disk(false);
             self.cluster.oracle.emptied(host);
