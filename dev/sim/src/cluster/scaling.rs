@@ -68,7 +68,9 @@ impl Scaling {
 
     fn new(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x5ca1e);
-        let size = 1 + random.below(MAX_PODS as u64) as usize;
+        // Mostly small, so that empty servers can be a majority of the next size.
+        let size =
+            1 + random.below(if seed.is_multiple_of(4) { MAX_PODS as u64 } else { 3 }) as usize;
         let mut cluster = Cluster::of(Scenario {
             faults: Some(ClusterFaults::default()),
             kills_snapshot_senders: false,
@@ -133,6 +135,9 @@ impl Scaling {
     /// Moves pods towards the size in any order, under faults, and may stop halfway.
     fn churn(&mut self) {
         self.cluster.is_healing = false;
+        // New pods often cannot reach the old ones at first, because of DNS or network policies.
+        let is_partitioned = self.random.one_in(2);
+        self.partition(if is_partitioned { self.pods.iter().flatten().count() } else { 0 });
         for _ in 0..500 + self.random.below(5000) {
             let host = self.random.below(MAX_PODS as u64) as usize;
             let is_outdated = self.pods[host].as_ref().is_some_and(|pod| pod.listed != self.size);
