@@ -600,6 +600,12 @@ impl Peer {
         if !is_decided || !matches!(self.state, State::Looking) {
             return;
         }
+        debug_assert!(!self.shared.has_pending_epoch(), "roles-do-not-overlap: epoch not durable");
+        debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
+        debug_assert!(
+            self.shared.vitals.lock().has_resigned(),
+            "told-before-expiry: still renewing the leases of the previous role"
+        );
         self.count_election(now_ms);
         let Some(election) = &self.election else { return };
         self.shared.heard = election.heard();

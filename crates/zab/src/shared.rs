@@ -300,6 +300,11 @@ impl Shared {
         step
     }
 
+    /// Whether a write of `acceptedEpoch` or `currentEpoch` is not durable yet.
+    pub fn has_pending_epoch(&self) -> bool {
+        self.accepting.is_some() || self.committing.is_some()
+    }
+
     /// Notes that everything before a barrier is durable.
     pub fn done(&mut self, step: u64) {
         self.before_cut.take_if(|(before, _)| step > *before);

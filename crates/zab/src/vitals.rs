@@ -202,6 +202,10 @@ impl State {
         (self.part, self.has_unleased) = (Part::None, false);
     }
 
+    pub fn has_resigned(&self) -> bool {
+        matches!(self.part, Part::None)
+    }
+
     /// Notes whether a learner that takes no lease is connected to this member.
     pub fn set_unleased(&mut self, now_ms: u64, has_unleased: bool) {
         self.has_unleased = has_unleased;

@@ -191,6 +191,7 @@ impl Following {
         self.committed = zxid;
         if self.stage == Stage::Serving {
             shared.history.commit_first(&mut shared.outputs);
+            debug_assert!(shared.history.last_committed() <= zxid, "only-committed-is-served");
             self.feed(|feeding| feeding.committed(shared, zxid, designated));
         }
         Ok(())
@@ -210,6 +211,7 @@ impl Following {
         {
             return;
         }
+        debug_assert_eq!(shared.current, self.epoch, "newleader-first: ACK before NEWLEADER");
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
         while zxid <= durable {

@@ -39,6 +39,11 @@ impl Leading {
         if ends_epoch && !mutant!(CounterRunsOver) {
             return Err("the zxid's lower 32 bits have rolled over: a new epoch is needed");
         }
+        debug_assert!(
+            self.is_standalone || shared.accepted == self.epoch,
+            "epochs-in-order: proposing {zxid} after accepting epoch {}",
+            shared.accepted
+        );
         if let Some(config) = shared.reconfiguration(&payload) {
             shared.note_proposed(config.clone());
             self.reconfiguration = Some(Reconfiguration { zxid, quorum: config.quorum(), config });

@@ -110,6 +110,7 @@ impl Leading {
         // LEADERINFO goes out while this promise is still on its way to the disk, so that the
         // fsyncs of all members overlap. That is safe, since `finish_discovery` waits for it: if a
         // crash loses the promise, this server has not led in that epoch.
+        debug_assert!(!shared.has_pending_epoch(), "epoch-promised-once: stale accepted epoch");
         shared.accept(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
@@ -322,6 +323,7 @@ impl Leading {
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.last_proposed = epoch_zxid(self.epoch);
         shared.commit_through(self.initial);
+        debug_assert_eq!(shared.history.outstanding(), 0, "settled-first: undecided proposals");
         shared.history.settle();
         info!("Leading in epoch {:x} from {}", self.epoch, self.initial);
         // A configuration that an earlier leader proposed is committed with the initial history.

@@ -166,6 +166,12 @@ impl Leading {
     /// Returns whether the transfer has to wait for more.
     fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut HandOver) -> bool {
         if it.step == Step::Announced {
+            debug_assert!(
+                shared.history.outstanding() == 0
+                    || mutant!(HandedOverEarly)
+                    || mutant!(ProposedDuringTransfer),
+                "handed-over-complete: uncommitted proposals after naming the successor"
+            );
             return now_ms < it.deadline_ms && self.learners.iter().any(was_told);
         }
         let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
