@@ -212,8 +212,8 @@ impl Loader {
         }
         if has_no_port && is_distributed {
             self.warn(format!(
-                "{}: clientPort is not set, so that no client can connect to this member: add the \
-                 line clientPort=2181, or ;2181 to the end of its server.N line",
+                "{}: clientPort is not set, so clients cannot connect to this server: add the \
+                 line clientPort=2181, or append ;2181 to its server.N line",
                 self.file.display()
             ));
         }

@@ -255,8 +255,8 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
         Some(SyncPlan::Trunc { to }) => (PacketKind::TRUNC, to, to),
         Some(SyncPlan::Snap) | None => {
             info!(
-                "Synchronising learner {sid} from the files: its history ends with {last}, the \
-                 committed one with {through}"
+                "Synchronising learner {sid} from disk: its last zxid is {last}, the last \
+                 committed zxid is {through}"
             );
             let job = SyncJob {
                 peer_last: last,

@@ -209,7 +209,7 @@ impl Config {
         }
         if let Some(sid) = grouped.iter().find(|sid| !self.weights.contains_key(sid)) {
             return Err(ConfigError::unchecked(format!(
-                "Server {sid} is in a group, but is no participant and has no weight"
+                "Server {sid} is in a group, but is not a participant and has no weight"
             )));
         }
         // Java keeps the groups in a table by server, so the text of each group is in the order of
@@ -390,7 +390,7 @@ impl Member {
     pub fn parse(sid: Sid, value: &str) -> Result<Self, ConfigError> {
         let wrong = || {
             ConfigError::new(format!(
-                "server.{sid}={value} is wrong; allowed: \
+                "server.{sid}={value} is invalid; allowed: \
                  host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
             ))
         };
@@ -484,7 +484,7 @@ fn property(line: &str) -> Result<Option<(&str, &str)>, ConfigError> {
         return Ok(None);
     }
     if line.contains('\\') {
-        return Err(ConfigError::new(format!("a backslash has no meaning here: {line}")));
+        return Err(ConfigError::new(format!("backslashes are not supported: {line}")));
     }
     let end = line.find([' ', '\t', '\x0c', '=', ':']).unwrap_or(line.len());
     let value = line[end..].trim_start_matches(BLANK);

@@ -54,13 +54,13 @@ pub struct KnownConfigs {
 #[non_exhaustive]
 pub enum DamagedCopy {
     /// It ends before its checksum.
-    #[error("it breaks off")]
+    #[error("the file is truncated")]
     Truncated,
     /// Its checksum does not match.
-    #[error("its checksum is wrong")]
+    #[error("checksum mismatch")]
     WrongChecksum,
     /// The list of superseded files is missing.
-    #[error("it has no list of files")]
+    #[error("the list of superseded files is missing")]
     NoFileList,
     /// An entry of that list is no number.
     #[error("{0}")]

@@ -294,7 +294,7 @@ impl Election {
     /// that it has told so follow as soon as they hear it.
     pub fn succeed(&mut self, now_ms: u64, candidate: Candidate) {
         self.begin_round(now_ms, candidate);
-        info!("No election: the last leader has handed over to this server, {}", self.me);
+        info!("Skipping the election: leadership was transferred to this server (id {})", self.me);
         self.settle(self.proposal);
         self.notify_others();
     }

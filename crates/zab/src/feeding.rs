@@ -180,7 +180,7 @@ impl Feeding {
                         }
                         shared.send(self.leader, packet);
                     }
-                    None => self.observers.close(shared, at, "a REQUEST that cannot be read"),
+                    None => self.observers.close(shared, at, "malformed REQUEST"),
                 }
             }
             (Stage::Serving, PacketKind::REVALIDATE) => {
@@ -193,13 +193,13 @@ impl Feeding {
                         });
                         shared.send(self.leader, packet);
                     }
-                    None => self.observers.close(shared, at, "a REVALIDATE that cannot be read"),
+                    None => self.observers.close(shared, at, "malformed REVALIDATE"),
                 }
             }
             (_, kind) => self.observers.close(
                 shared,
                 at,
-                &format!("it sent {kind} {} out of turn", packet.zxid),
+                &format!("unexpected packet {kind} {}", packet.zxid),
             ),
         }
     }
@@ -211,7 +211,7 @@ impl Feeding {
             if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: shared.config.to_text() };
         if let Some(observer) = self.observers.catch_up(now_ms, shared, at, target) {
-            info!("Observer {} is fed from {through} on", observer.sid.0);
+            info!("Forwarding commits to observer {} after zxid {through}", observer.sid.0);
         }
     }
 

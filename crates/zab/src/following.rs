@@ -283,8 +283,8 @@ impl Following {
             Input::CutRefused => {
                 // A snapshot does not need the log to reach back. The promise has counted already.
                 warn!(
-                    "The log does not reach back to where leader {} wants it truncated: a \
-                     snapshot is needed",
+                    "Cannot truncate the log as far back as leader {} requests: a snapshot is \
+                     needed",
                     self.upstream.sid.0
                 );
                 shared.cut_refused();
@@ -327,7 +327,7 @@ impl Following {
             Stage::Dialling { .. }
             | Stage::Accepting { .. }
             | Stage::AwaitingVoters { .. }
-            | Stage::Receiving { .. } => Err("a packet that the leader had no reason to send"),
+            | Stage::Receiving { .. } => Err("unexpected packet from the leader"),
         }
     }
 
@@ -356,10 +356,10 @@ impl Following {
             return Err(match self.stage {
                 Stage::Dialling { .. } => {
                     self.note_unreachable(shared);
-                    "the leader cannot be reached in time"
+                    "timed out connecting to the leader"
                 }
                 Stage::Serving => LEADER_TIMED_OUT,
-                _ => "the leader has not synchronised us in time",
+                _ => "timed out synchronising with the leader",
             });
         }
         if let Stage::Dialling { attempts, retry_ms } = self.stage

@@ -244,7 +244,7 @@ impl Leading {
                 if shared.history.withdraw(from, &mut shared.outputs) {
                     self.last_proposed = shared.history.last_logged();
                     if !self.is_standalone {
-                        return Err("there is no room for the log");
+                        return Err("no disk space for the transaction log");
                     }
                     self.forget_withdrawn(shared);
                 }
@@ -369,19 +369,19 @@ impl Leading {
                             timeout_ms,
                         }));
                     }
-                    None => self.learners.close(shared, at, "a REVALIDATE that cannot be read"),
+                    None => self.learners.close(shared, at, "malformed REVALIDATE"),
                 }
             }
             (Stage::CaughtUp | Stage::Serving, kind) => {
                 warn!(
-                    "Learner {} sent {kind} {}, which is ignored",
+                    "Ignoring unexpected packet from learner {}: {kind} {}",
                     self.learners[at].sid.0, packet.zxid
                 );
             }
             (_, kind) => self.learners.close(
                 shared,
                 at,
-                &format!("it sent {kind} {} out of turn", packet.zxid),
+                &format!("unexpected packet {kind} {}", packet.zxid),
             ),
         }
         Ok(())
@@ -394,9 +394,9 @@ impl Leading {
         self.ask_oracle(now_ms, shared)?;
         if !self.is_established() && now_ms >= self.deadline_ms {
             return Err(match self.phase {
-                Phase::Discovery => "no quorum has connected in time",
-                Phase::Promises => "no quorum has promised the epoch in time",
-                _ => "no quorum was synchronised in time",
+                Phase::Discovery => "timed out waiting for a quorum to connect",
+                Phase::Promises => "timed out waiting for a quorum to accept the epoch",
+                _ => "timed out waiting for a quorum to synchronise",
             });
         }
         self.learners.close_silent(now_ms, shared);
@@ -405,7 +405,7 @@ impl Leading {
             return Ok(());
         }
         if self.is_deposed {
-            return Err("the new configuration has another leader");
+            return Err("a reconfiguration changed the leader");
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.ping_rounds += 1;

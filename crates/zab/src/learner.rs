@@ -18,8 +18,8 @@ use log::warn;
 use oxkeeper_proto::{Zxid, mutant};
 use std::ops::{Deref, DerefMut};
 
-const NUMBER_IS_TAKEN: &str = "another server with its number is connected and answers. If there \
-                               are two, correct the myid file of one of them";
+const NUMBER_IS_TAKEN: &str = "another live server with the same id is connected. If two servers \
+     share the id, correct the myid file of one of them";
 
 /// How far the handshake with a learner is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -305,7 +305,7 @@ impl Learners {
     /// Closes the link to a learner.
     pub fn close(&mut self, shared: &mut Shared, at: usize, reason: &str) {
         let learner = self.list.remove(at);
-        warn!("Closing the link to learner {}: {reason}", learner.sid.0);
+        warn!("Closing the connection to learner {}: {reason}", learner.sid.0);
         shared.outputs.push_back(Output::Peer(PeerStep::Close { link: learner.link }));
     }
 
@@ -326,7 +326,7 @@ impl Learners {
             .iter()
             .position(|l| l.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms))
         {
-            self.close(shared, at, "nothing was heard from it in time");
+            self.close(shared, at, "read timed out");
         }
     }
 
@@ -381,7 +381,7 @@ impl Learners {
         }
         if info.config_version.is_some_and(|version| version > shared.config.version.cast_signed())
         {
-            return Err("it has a later activated configuration");
+            return Err("its configuration version is newer");
         }
         let Some(sid) = info.sid.map(Sid) else {
             self.nameless += 1;
@@ -412,8 +412,8 @@ impl Learners {
         let info = shared.leader_info(learner.past.as_ref(), is_established);
         if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == Answer::Lacks) {
             warn!(
-                "Server {} has another history, or holds more than this ensemble: it stays \
-                 outside, and its log says what to do",
+                "Server {} cannot join: its data diverges from this ensemble's or is ahead of it. \
+                 See its log for the remedy",
                 learner.sid.0
             );
         }
@@ -453,7 +453,7 @@ impl Learners {
         if self.list[at].is_observer
             && self.count_catching_up(source) >= source.limit(&shared.options)
         {
-            self.close(shared, at, "too many are being synchronised");
+            self.close(shared, at, "too many concurrent learner syncs");
             return None;
         }
         let learner = &mut self.list[at];

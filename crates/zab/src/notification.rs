@@ -59,7 +59,7 @@ impl Notification {
     /// When Java would ignore the message: it has fewer than 28 bytes, or fewer than it announces.
     pub fn decode(message: &[u8]) -> Result<Self, WireError> {
         let length = message.len();
-        let short = || WireError(format!("a notification of {length} bytes breaks off"));
+        let short = || WireError(format!("truncated notification of {length} bytes"));
         let mut rest = Reader(message);
         if length < 28 {
             return Err(WireError(format!("a notification of {length} bytes is too short")));
@@ -77,7 +77,8 @@ impl Notification {
             let text = usize::try_from(promised).ok().and_then(|promised| rest.bytes(promised));
             let text = text.ok_or_else(|| {
                 WireError(format!(
-                    "a notification of {length} bytes promises a configuration of {promised}"
+                    "a notification of {length} bytes has the invalid configuration length \
+                     {promised}"
                 ))
             })?;
             Some(Config::parse(&java_string::decode(text)))
@@ -193,7 +194,7 @@ impl Opening {
         let length = usize::try_from(promised)
             .ok()
             .filter(|length| (1..=MAX_ADDRESS_BYTES).contains(length))
-            .ok_or_else(|| WireError(format!("addresses of {promised} bytes")))?;
+            .ok_or_else(|| WireError(format!("invalid address length {promised}")))?;
         let Some(text) = rest.bytes(length) else {
             return Ok(None);
         };

@@ -256,7 +256,7 @@ impl Peer {
                 match Notification::decode(&message) {
                     Ok(vote) => self.hear_vote(now_ms, from, vote),
                     Err(error) => {
-                        warn!("A message from server {from} is not a notification: {error}")
+                        warn!("Invalid election notification from server {from}: {error}")
                     }
                 }
             }
@@ -533,7 +533,7 @@ impl Peer {
 
     /// Ends the role.
     fn leave(&mut self, now_ms: u64, reason: Reason) {
-        info!("Back to the election: {reason}");
+        info!("Restarting leader election: {reason}");
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
             self.shared.meet(obstacle);
         }
@@ -686,9 +686,9 @@ impl Peer {
                             leading.has_waited_longer(now_ms, patience_ms)
                         })
                     {
-                        info!("Server {from} has elected us and looks for a leader again");
+                        info!("Server {from} voted for this server but is LOOKING again");
                         self.shared.counts.disloyal_voters += 1;
-                        self.leave(now_ms, "a voter that elected us looks for a leader again");
+                        self.leave(now_ms, "a server that voted for this leader is LOOKING again");
                     }
                 }
                 ElectionOutput::NewerConfig { config, .. } => {

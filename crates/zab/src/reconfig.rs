@@ -81,7 +81,7 @@ fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
 
 fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, Refusal> {
     if from.is_hierarchical() {
-        return refuse("an ensemble with groups can only be replaced as a whole");
+        return refuse("incremental reconfig is not supported with groups");
     }
     let mut config = from.clone();
     for sid in change.leaving.into_iter().flat_map(words) {
@@ -92,7 +92,7 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
         if let Some((other, _)) =
             config.members.iter().find(|(other, there)| **other != sid && collides(&member, there))
         {
-            return refuse(&format!("server {sid} has an address of server {other}"));
+            return refuse(&format!("server {sid} has the same address as server {other}"));
         }
         config.members.insert(sid, member);
     }
@@ -110,9 +110,7 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let member = Member::parse(sid, value).or_else(wrong)?;
     permit(sid, &member, rules)?;
     if member.client.is_none() {
-        return refuse(&format!(
-            "server {sid}: a server that joins must name its port for clients"
-        ));
+        return refuse(&format!("server {sid}: a joining server must specify its client port"));
     }
     Ok((sid, member))
 }
@@ -123,9 +121,7 @@ fn permit(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
     }
     if member.secure_client.is_some() {
-        return refuse(&format!(
-            "server {sid}: a port for clients with TLS is not for an ensemble of this version"
-        ));
+        return refuse(&format!("server {sid}: a secure client port in server.N is not supported"));
     }
     Ok(())
 }
@@ -160,7 +156,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn refuse<T>(why: &str) -> Result<T, Refusal> {
-    warn!("A reconfiguration is refused: {why}");
+    warn!("Reconfiguration rejected: {why}");
     Err(Refusal::BadArguments)
 }
 

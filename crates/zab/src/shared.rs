@@ -24,12 +24,12 @@ use std::sync::Arc;
 pub(crate) type Reason = &'static str;
 
 /// The reasons that [`crate::ElectionCause`] tells apart.
-pub(crate) const LINK_BROKEN: Reason = "the link to the leader is broken";
-pub(crate) const LEADER_SILENT: Reason = "a quorum no longer hears the leader";
-pub(crate) const LEADER_TIMED_OUT: Reason = "nothing was heard from the leader for syncLimit ticks";
+pub(crate) const LINK_BROKEN: Reason = "lost the connection to the leader";
+pub(crate) const LEADER_SILENT: Reason = "a quorum gets no heartbeats from the leader";
+pub(crate) const LEADER_TIMED_OUT: Reason = "no packet from the leader within syncLimit";
 pub(crate) const NO_ANSWER: Reason = "the followers have left this leader";
 pub(crate) const NOT_FOLLOWED: Reason = "not enough followers are synchronised";
-pub(crate) const HANDED_OVER: Reason = "the leader has handed over";
+pub(crate) const HANDED_OVER: Reason = "leadership transfer";
 
 /// The shared state.
 pub(crate) struct Shared {
@@ -381,7 +381,10 @@ impl Shared {
             return false;
         }
         let has_changed = !self.config.is_same(&config);
-        info!("Configuration {:x} takes the place of {:x}", config.version, self.config.version);
+        info!(
+            "Activated configuration version {:x}, replacing {:x}",
+            config.version, self.config.version
+        );
         self.quorum = config.quorum();
         self.config = config;
         if !self.config.members.contains_key(&self.me()) {
@@ -416,7 +419,9 @@ impl Shared {
         };
         let text = String::from_utf8(change.data?.to_vec()).ok()?;
         Config::parse(&text)
-            .inspect_err(|error| warn!("A reconfiguration that cannot be read: {error}"))
+            .inspect_err(|error| {
+                warn!("Cannot parse the configuration in a reconfig transaction: {error}")
+            })
             .ok()
     }
 

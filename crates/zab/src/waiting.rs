@@ -83,35 +83,35 @@ impl Obstacle {
     #[must_use]
     pub fn what(self) -> String {
         match self {
-            Self::Newcomer => "the ensemble is older than this directory, and a voter is missing \
-                               that may have later writes: this server's vote waits for it"
+            Self::Newcomer => "this server's vote does not count yet: its data directory is new, \
+                 and a missing voter may have newer writes"
                 .to_owned(),
-            Self::Gap => "this server has lost transactions that it once had, so it has no vote \
-                          and waits for a leader that the others elect"
+            Self::Gap => "this server has lost transactions, so it cannot vote and waits for the \
+                 others to elect a leader"
                 .to_owned(),
             Self::VoteUncounted(sid) => format!(
                 "the vote of server {sid} does not count, since its files are new, copied or \
                  incomplete, and there is no quorum without it"
             ),
             Self::LeaderLacks { leader, held, epoch } => format!(
-                "this server holds {held} of epoch {epoch}, which the ensemble led by {leader} \
-                 lacks. Nothing was changed, and this server stays outside"
+                "this server cannot join: it has committed {held} (epoch {epoch}), which the \
+                 ensemble led by {leader} lacks. Its data is unchanged"
             ),
             Self::PromisedLater { leader, offered, promised } => format!(
-                "leader {leader}'s epoch, {offered:x}, is lower than {promised:x}, which was \
-                 promised here: this server stays outside until there is a later one"
+                "this server cannot join: leader {leader}'s epoch, {offered:x}, is lower than the \
+                 accepted epoch {promised:x}. It waits for a higher epoch"
             ),
             Self::Unreachable(sid) => {
-                format!(
-                    "server {sid} offers the latest history, but its quorum port does not answer"
-                )
+                format!("server {sid} won the election, but its quorum port does not answer")
             }
             Self::TurnedAway(sid) => {
-                format!("server {sid} closes each link of this server without an answer")
+                format!(
+                    "server {sid} closes every quorum connection from this server without a reply"
+                )
             }
             Self::OtherAddress { from, version } => format!(
-                "server {from} has a later configuration, {version:x}, in which this server has \
-                 another address. It is not taken over unless a leader sends it"
+                "server {from} has a newer configuration, {version:x}, that lists this server at \
+                 another address. It is ignored unless a leader sends it"
             ),
         }
     }
@@ -121,44 +121,44 @@ impl Obstacle {
     #[must_use]
     pub fn remedy(self) -> String {
         const INITIALIZE: &str =
-            "create the empty file `initialize` in dataLogDir (dataDir without one)";
+            "create the empty file `initialize` in dataLogDir (default: dataDir)";
         const ASIDE: &str =
             "stop this server, move its version-2 directories aside, keep them, and start it again";
         match self {
             Self::Newcomer => format!(
-                "start the missing voter. Only if it is gone for good: {INITIALIZE}, and start \
-                 this server again"
+                "start the missing voter. Only if it is permanently lost: {INITIALIZE}, and \
+                 restart this server"
             ),
             Self::Gap => format!(
-                "bring the files back (is the disk of dataLogDir mounted?), or start all other \
-                 voters. Only if files and voters are gone for good: start those that remain, \
-                 {INITIALIZE}, and start this server again"
+                "restore the files (is the disk of dataLogDir mounted?), or start all other \
+                 voters. Only if files and voters are permanently lost: start the remaining \
+                 voters, {INITIALIZE}, and restart this server"
             ),
             Self::VoteUncounted(sid) => format!(
-                "start the missing voters. Only if they are gone for good: {INITIALIZE} of server \
-                 {sid}, and start that server again"
+                "start the missing voters. Only if they are permanently lost: {INITIALIZE} of \
+                 server {sid}, and restart that server"
             ),
             Self::LeaderLacks { .. } => format!(
-                "if the ensemble is right, {ASIDE}. If this server is right, stop all servers, \
-                 move the version-2 directories of the others aside, keep them, start this \
-                 server, and then all others"
+                "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
+                 data, stop all servers, move the version-2 directories of the others aside, keep \
+                 them, start this server, and then all others"
             ),
             Self::PromisedLater { .. } => {
-                format!("if its files come from another ensemble or an earlier life, {ASIDE}")
+                format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")
             }
             Self::Unreachable(sid) => format!(
                 "correct the host and the first port in the line server.{sid}, and open that port \
                  in the firewalls between all members"
             ),
             Self::TurnedAway(sid) => format!(
-                "the log of server {sid} says why. Give each server a number of its own in myid, \
-                 and all of them the same options for TLS and SASL between members"
+                "see the log of server {sid} for the reason. Give each server a unique id in \
+                 myid, and use the same quorum TLS and SASL options on all"
             ),
             Self::OtherAddress { from, .. } => format!(
-                "if this server has moved, start the other voters, whose leader takes it in, and \
-                 then give it its new address with reconfig. If server {from} belongs to another \
-                 ensemble, or to an earlier one, stop it and correct its zoo.cfg and its dynamic \
-                 file"
+                "if this server has moved, start the other voters so that it can join their \
+                 leader, then update its address with reconfig. If server {from} belongs to \
+                 another ensemble or an earlier deployment, stop it and correct its zoo.cfg and \
+                 its dynamic configuration file"
             ),
         }
     }

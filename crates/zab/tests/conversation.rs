@@ -418,7 +418,7 @@ fn the_next_election_waits_for_the_disk() {
     let link = server.dialled;
     assert_eq!(
         server.give(Input::LinkDown { link }),
-        ["look: the link to the leader is broken", "barrier"]
+        ["look: lost the connection to the leader", "barrier"]
     );
     server.notification(3, PeerState::Leading, 3, z(9, 9), 9);
     assert_eq!(
@@ -445,11 +445,7 @@ fn a_follower_answers_each_epoch_by_its_promises() {
             2,
             false,
             5,
-            vec![
-                "close",
-                "look: the leader's epoch is lower than one that was promised",
-                "barrier",
-            ],
+            vec!["close", "look: the leader's epoch is lower than the accepted epoch", "barrier"],
         ),
         (2, 2, true, 5, vec!["accept 5", "barrier", "ACKEPOCH 2:3 -1"]),
     ] {
@@ -484,7 +480,7 @@ fn a_follower_truncates_its_own_tail() {
     server.promises(5);
     assert_eq!(
         server.hears_plain(PacketKind::TRUNC, z(2, 4))[1],
-        "look: the leader cuts what we do not have"
+        "look: the leader sent TRUNC with a zxid that this server does not have"
     );
 }
 
@@ -510,7 +506,7 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     assert_eq!(server.proposed(z(1, 1)), ["append 1:1"]);
     let link = server.dialled;
     let lost = server.give(Input::LinkDown { link });
-    assert_eq!(lost, ["abandon", "look: the link to the leader is broken", "barrier"]);
+    assert_eq!(lost, ["abandon", "look: lost the connection to the leader", "barrier"]);
     assert_eq!(server.peer.last_logged(), z(2, 3), "the old history is what counts");
 }
 
@@ -536,7 +532,7 @@ fn a_follower_is_brought_up_by_a_snapshot() {
     let link = server.dialled;
     assert_eq!(
         server.give(Input::LinkDown { link }).first().unwrap(),
-        "look: the link to the leader is broken",
+        "look: lost the connection to the leader",
         "nothing to abandon"
     );
 }
@@ -545,7 +541,7 @@ fn a_follower_is_brought_up_by_a_snapshot() {
 fn packets_out_of_order_end_the_role() {
     for (packet, reason) in [
         (Packet::new(PacketKind::UPTODATE, Zxid(-1)), "the leader's packets are out of order"),
-        (new_leader(6), "NEWLEADER of another epoch"),
+        (new_leader(6), "NEWLEADER has the wrong epoch"),
     ] {
         let mut server = learner(durable(z(2, 3), 2, 2));
         server.promises(5);
@@ -553,7 +549,7 @@ fn packets_out_of_order_end_the_role() {
         assert_eq!(server.hears(packet)[1], format!("look: {reason}"));
     }
     let mut server = learner(durable(z(2, 3), 2, 2));
-    assert_eq!(server.hears(new_leader(5))[1], "look: the leader did not begin with LEADERINFO");
+    assert_eq!(server.hears(new_leader(5))[1], "look: expected LEADERINFO from the leader");
 }
 
 #[test]
@@ -579,7 +575,7 @@ fn a_silent_leader_is_left() {
     let started_ms = server.now_ms;
     assert_eq!(
         server.sleep(),
-        ["close", "look: the leader has not synchronised us in time", "barrier"]
+        ["close", "look: timed out synchronising with the leader", "barrier"]
     );
     assert_eq!(server.now_ms, started_ms + u64::from(INIT_LIMIT) * TICK_MS);
 
@@ -589,7 +585,7 @@ fn a_silent_leader_is_left() {
     let heard_ms = server.now_ms;
     assert_eq!(
         server.sleep(),
-        ["close", "look: nothing was heard from the leader for syncLimit ticks", "barrier"]
+        ["close", "look: no packet from the leader within syncLimit", "barrier"]
     );
     assert_eq!(server.now_ms, heard_ms + u64::from(SYNC_LIMIT) * TICK_MS);
 }
@@ -664,7 +660,7 @@ fn an_observer_follows_below_its_promise_but_not_below_its_history() {
     let said = server.hears(leader_info(5));
     assert_eq!(
         said,
-        ["close", "look: the leader's epoch is lower than one that was promised", "barrier"]
+        ["close", "look: the leader's epoch is lower than the accepted epoch", "barrier"]
     );
 }
 
@@ -1269,7 +1265,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
             "1> close",
             "2> close",
             "listen false",
-            "look: a member has promised a later epoch",
+            "look: a follower has accepted a higher epoch",
             "barrier"
         ]
     );
@@ -1313,7 +1309,7 @@ fn newcomer(of_leader: (Zxid, i64)) -> Server {
 }
 
 /// A new server gives up a leader that lacks what a voter has.
-const LEFT: [&str; 3] = ["close", "look: a voter has a later history than the leader", "barrier"];
+const LEFT: [&str; 3] = ["close", "look: a voter has newer data than the leader", "barrier"];
 
 #[test]
 fn a_new_server_waits_for_voters_that_may_have_more() {
@@ -1420,7 +1416,8 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
 fn a_learner_keeps_what_is_committed() {
     let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
     let member = || Durable { held, ..durable(z(2, 3), 2, 2) };
-    let stays_out = ["close", "look: the leader's history lacks what is committed here", "barrier"];
+    let stays_out =
+        ["close", "look: the leader lacks transactions that this server has committed", "barrier"];
     let mut server = learner(member());
     let lacks = LeaderInfo {
         was_member: true,
@@ -1514,7 +1511,7 @@ fn there_is_no_epoch_beyond_the_last() {
     let mut server = elected(durable(z(2, 3), last, 2), 500);
     assert_eq!(
         joins(&mut server, 1, 1, 2),
-        ["1> close", "listen false", "look: there is no later epoch", "barrier"]
+        ["1> close", "listen false", "look: the epoch has reached its maximum", "barrier"]
     );
 }
 
@@ -1555,7 +1552,7 @@ fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
     let looks =
         |server: &mut Server, sid| server.notification(sid, PeerState::Looking, sid, z(2, 3), 2);
     let gives_up =
-        ["listen false", "look: a voter that elected us looks for a leader again", "barrier"];
+        ["listen false", "look: a server that voted for this leader is LOOKING again", "barrier"];
 
     let mut server = impatient(Some(300));
     server.now_ms += 300;
@@ -2183,10 +2180,7 @@ fn a_leader_outside_the_new_configuration_hands_over() {
         "its successor commits that"
     );
     let lines = server.sleep();
-    assert!(
-        lines.contains(&"look: the new configuration has another leader".to_owned()),
-        "{lines:?}"
-    );
+    assert!(lines.contains(&"look: a reconfiguration changed the leader".to_owned()), "{lines:?}");
 }
 
 #[test]

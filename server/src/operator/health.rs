@@ -93,13 +93,13 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
 pub fn story_of_election(leader: Sid, counts: &PeerCounts) -> String {
     let cause = match counts.last_cause {
         ElectionCause::Start => "this server was started",
-        ElectionCause::LinkLost => "the link to the leader had ended",
-        ElectionCause::Silence => "the leader was silent",
-        ElectionCause::HandOver => "the leader had handed over",
-        ElectionCause::Other => "the ensemble had changed",
+        ElectionCause::LinkLost => "the connection to the leader was lost",
+        ElectionCause::Silence => "heartbeats timed out",
+        ElectionCause::HandOver => "leadership was transferred",
+        ElectionCause::Other => "the ensemble changed",
     };
     format!(
-        "server {leader} leads now, after {} ms without a leader: {cause}",
+        "server {leader} is the leader, after {} ms without a leader: {cause}",
         counts.last_leaderless_ms
     )
 }
@@ -158,7 +158,7 @@ impl HealthWatch {
                 known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
             let lasts = is_named || lasting.iter().any(|finding| key(finding) == *known);
             if !lasts {
-                info!("Health: over: {what}");
+                info!("Health: resolved: {what}");
             }
             lasts
         });

@@ -61,7 +61,7 @@ pub fn change(
     change: &Change<'_>,
 ) -> Result<(), ChangeError> {
     let mut stream = connect(tasks, peer, identities, SessionId::NONE, &[0; 16])?
-        .ok_or_else(|| io::Error::other("the server gave no session"))?;
+        .ok_or_else(|| io::Error::other("the server refused to create a session"))?;
     let path = Some(path.into());
     let outcome = match change {
         Change::Create { data, acl } => {

@@ -223,7 +223,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             while let Some(at) =
                 self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late))
             {
-                self.fail(registry, to, at, io::Error::other("it took too long"), now_ms);
+                self.fail(registry, to, at, io::Error::other("timed out"), now_ms);
             }
             self.advance(registry, to, now_ms);
         }

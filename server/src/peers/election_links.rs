@@ -394,7 +394,7 @@ impl ElectionLinks {
             |link: &Link| link.stage.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms);
         let late: Vec<Token> =
             self.links.iter().filter(|(_, link)| is_late(link)).map(|(token, _)| *token).collect();
-        late.into_iter().for_each(|token| self.close(registry, token, "it took too long", now_ms));
+        late.into_iter().for_each(|token| self.close(registry, token, "timed out", now_ms));
         for sid in self.remotes.keys().copied().collect::<Vec<_>>() {
             let remote = self
                 .remotes
@@ -492,7 +492,7 @@ impl ElectionLinks {
             match event {
                 DialEvent::Connected(dialled) => self.connected(registry, dialled, now_ms),
                 DialEvent::NotResolved { to, error } => {
-                    warn!("Cannot find an address of server {to}: {error}")
+                    warn!("Cannot resolve the address of server {to}: {error}")
                 }
                 DialEvent::AddressFailed { to, address, reason } => {
                     if reason.kind() == ErrorKind::ConnectionRefused {
@@ -648,10 +648,10 @@ impl ElectionLinks {
                     }
                 }
                 (Err(Refused { reason, is_silent: true, .. }), None) => {
-                    debug!("The connection of {address} has ended: {reason}")
+                    debug!("Connection from {address} closed: {reason}")
                 }
                 (Err(Refused { reason, .. }), None) => {
-                    warn!("The connection of {address} to the election port is closed: {reason}")
+                    warn!("Closed election connection from {address}: {reason}")
                 }
             }
         }
@@ -699,7 +699,7 @@ impl ElectionLinks {
         if sid == ANONYMOUS {
             sid = Sid(self.next_anonymous);
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
-            info!("An observer without a number gets {sid}");
+            info!("Assigned id {sid} to an observer without a server id");
         }
         if sid == self.me {
             let from = self
@@ -707,8 +707,8 @@ impl ElectionLinks {
                 .get(&token)
                 .map_or_else(String::new, |link| format!(" from {}", link.connection.address));
             warn!(
-                "A server with our own number {sid} has connected{from}: the configuration or the \
-                 myid file of one of the two is wrong"
+                "A server with this server's id {sid} has connected{from}: correct the \
+                 configuration or the myid file of one of the two"
             );
             self.drop_link(registry, token);
         } else if sid > self.me {
@@ -732,7 +732,7 @@ impl ElectionLinks {
             let Some(link) = self.links.get_mut(&token) else { return };
             match link.connection.stream.read(&mut self.scratch) {
                 Ok(0) => {
-                    return self.close(registry, token, "the other side has closed it", now_ms);
+                    return self.close(registry, token, "connection closed by peer", now_ms);
                 }
                 Ok(count) => {
                     link.input.extend_from_slice(&self.scratch[..count]);
@@ -770,8 +770,7 @@ impl ElectionLinks {
             let length = usize::try_from(announced)
                 .ok()
                 .filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
-            let length =
-                length.ok_or_else(|| format!("it announces a message of {announced} bytes"))?;
+            let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
             let Some((message, behind)) = body.split_at_checked(length) else { break };
             rest = behind;
             if let Some(beat) = Beat::decode(message) {
@@ -822,7 +821,7 @@ impl ElectionLinks {
     /// Closes the connection over which a server with a higher number has got our opening, and
     /// gives it time to connect back.
     fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
-        debug!("Server {to} has our opening; it has the higher number and connects back");
+        debug!("Sent the initial message to server {to}; it has the higher id and connects back");
         self.drop_link(registry, token);
         let is_protected = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
@@ -852,13 +851,13 @@ impl ElectionLinks {
         match stage {
             // Port scans and health checks.
             Stage::Unidentified { .. } if is_silent => {
-                debug!("The connection of {address} has ended: {reason}")
+                debug!("Connection from {address} closed: {reason}")
             }
             Stage::Unidentified { .. } => {
-                warn!("The connection of {address} to the election port is closed: {reason}")
+                warn!("Closed election connection from {address}: {reason}")
             }
             Stage::Introducing { to, .. } => {
-                debug!("Server {to} at {address} has not got our opening: {reason}");
+                debug!("Cannot send the initial message to server {to} at {address}: {reason}");
                 self.plan_redial(to, now_ms);
             }
             Stage::Open { peer } => {

@@ -155,7 +155,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         let Dialled { to, host, connection } = dialled;
         if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED
         {
-            let reason = "too many logins are under way; does the KDC answer?".to_owned();
+            let reason =
+                "too many handshakes in progress; check that the KDC is reachable".to_owned();
             return self.refuse(Some(to), connection.address, reason);
         }
         let connection = connection.suspend(registry);
@@ -234,7 +235,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         for number in late {
             let Some(running) = self.running.get_mut(&number) else { continue };
             running.stop.take().iter().for_each(|stop| stop.set());
-            let reason = "the login took too long; does the KDC answer?".to_owned();
+            let reason = "authentication timed out; check that the KDC is reachable".to_owned();
             let outcome = Err(Refused { reason, is_silent: false, is_login_refused: false });
             ended.push(Finished { dialled: running.dialled, address: running.address, outcome });
         }
@@ -310,11 +311,9 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                     Running { dialled, address, begun_ms: now_ms, stop: Some(stop) },
                 );
             }
-            Err(error) => self.refuse(
-                dialled,
-                address,
-                format!("there is no thread for the handshake: {error}"),
-            ),
+            Err(error) => {
+                self.refuse(dialled, address, format!("cannot start a handshake thread: {error}"))
+            }
         }
     }
 

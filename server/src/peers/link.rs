@@ -134,7 +134,7 @@ impl PacketQueue {
 /// A learner cannot continue from its snapshot, which contains a reconfiguration.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[error("the members have changed while a snapshot was taken for it")]
+#[error("the ensemble was reconfigured during the snapshot transfer")]
 pub struct MembersChanged;
 
 impl Link {
@@ -277,7 +277,7 @@ impl Link {
         state.queue.push(packet);
         if state.queue.bytes > LONGEST_QUEUE_BYTES {
             warn!(
-                "The link with {} is dropped: {} bytes wait to be sent",
+                "Dropping the quorum connection to {}: send queue is full ({} bytes)",
                 self.peer, state.queue.bytes
             );
             state.has_failed = true;

@@ -151,7 +151,7 @@ impl Links {
         if let Err(error) =
             std::thread::Builder::new().name(name).spawn(move || synchronisation.run())
         {
-            warn!("No thread to synchronise a learner: {error}");
+            warn!("Cannot start a thread to synchronise a learner: {error}");
             self.submit(Task::Failed(id));
         }
     }
@@ -170,7 +170,7 @@ impl Synchronisation {
     fn run(self) {
         let Self { links, link, job, .. } = &self;
         let learner =
-            link.learner().map_or_else(|| "without a number".to_owned(), |sid| sid.0.to_string());
+            link.learner().map_or_else(|| "(unknown id)".to_owned(), |sid| sid.0.to_string());
         let outcome = self.send().and_then(|served| match link.end_synchronisation(served.last) {
             Ok(()) => Ok(served),
             Err(reason) => Err(SyncError::Files(reason.to_string())),
@@ -191,8 +191,8 @@ impl Synchronisation {
                 };
                 links.metrics.record(|recorder| recorder.add(counter, 1));
                 info!(
-                    "Synchronised learner {learner} at {} with {kind} {at}: its history ended \
-                     with {}, ours with {}",
+                    "Synchronised learner {learner} at {} with {kind} {at}: its last zxid was {}, \
+                     this server's was {}",
                     link.peer, job.peer_last, job.through
                 );
             }

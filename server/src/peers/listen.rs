@@ -41,8 +41,8 @@ pub fn note_replaced_stranger(address: SocketAddr) {
     static REPLACED: Seldom = Seldom::new();
     if let Some(more) = REPLACED.allow() {
         warn!(
-            "Too many connections to a port for servers have not said who they are: the one from \
-             {address} is closed. Let only members reach the quorum and election ports{more}"
+            "Too many unidentified connections; closed the one from {address}. Let only members \
+             reach the quorum and election ports{more}"
         );
     }
 }
@@ -215,7 +215,7 @@ impl Listeners {
                         ) {
                             Ok(connection) => accepted.push((connection, supply)),
                             Err(error) => {
-                                warn!("The connection of {address} cannot be served: {error}")
+                                warn!("Cannot set up the connection from {address}: {error}")
                             }
                         }
                     }

@@ -72,7 +72,7 @@ impl Logins {
         }
         let path = &jaas_file(config).ok_or_else(|| {
             Failure::unexpected(
-                "quorum.auth.enableSasl=true needs a JAAS file: name it with \
+                "quorum.auth.enableSasl=true needs a JAAS file: set \
                  -Djava.security.auth.login.config=FILE in SERVER_JVMFLAGS"
                     .to_owned(),
             )
@@ -86,25 +86,25 @@ impl Logins {
             match config.raw.0.get("zookeeper.fips-mode") {
                 Some(mode) if mode.eq_ignore_ascii_case("true") => {
                     let message = format!(
-                        "{}: FIPS does not allow DIGEST-MD5, with which servers are to log in to \
-                         each other: set fips-mode=false, or use Kerberos",
+                        "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
+                         fips-mode=false, or use Kerberos",
                         path.display()
                     );
                     return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
                 }
                 None => {
                     info!(
-                        "Servers log in to each other with DIGEST-MD5: members that run Apache \
-                         ZooKeeper need fips-mode=false for it"
+                        "Quorum authentication uses DIGEST-MD5: members that run Apache ZooKeeper \
+                         need fips-mode=false for it"
                     )
                 }
                 Some(_) => {}
             }
         }
         info!(
-            "quorum.auth: servers that connect {} log in, and this one {}",
+            "quorum.auth: connecting servers {} authenticate; outgoing connections {}",
             if options.server_requires { "must" } else { "may" },
-            if options.learner_requires { "does so, too" } else { "does not do so yet" }
+            if options.learner_requires { "are authenticated" } else { "are not authenticated" }
         );
         Ok(Some(Self {
             are_required: options.server_requires,
@@ -181,9 +181,9 @@ impl Sections<'_> {
     ) -> Result<T, Failure> {
         let path = self.path.display();
         let logins = self.file.logins(section).map_err(|error| {
-            Failure::unexpected(format!("{path}, for logins between servers: {error}"))
+            Failure::unexpected(format!("{path}, for quorum authentication: {error}"))
         })?;
-        let place = format!("{path}, section {section}, for logins between servers");
+        let place = format!("{path}, section {section}, for quorum authentication");
         open_section(self.config, logins, &place, open)
     }
 
@@ -211,7 +211,7 @@ impl Sections<'_> {
         initiator.ok_or_else(|| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: format!(
-                "quorum.auth.kerberos.servicePrincipal={service_principal} is wrong; allowed: \
+                "quorum.auth.kerberos.servicePrincipal={service_principal} is invalid; allowed: \
                  service/host, or service/{ANY_HOST} for the host of each member, with or without \
                  @REALM"
             ),

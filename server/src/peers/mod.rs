@@ -290,12 +290,9 @@ impl Peers {
                 Task::Step(step) => self.step(step, now_ms),
                 Task::Config(step) => self.configure(step),
                 Task::Progress(link) => self.inputs.push(Input::Progress { link }),
-                Task::Failed(id) => self.readers.fail(
-                    self.poll.registry(),
-                    id,
-                    "it could not be sent to",
-                    &mut self.inputs,
-                ),
+                Task::Failed(id) => {
+                    self.readers.fail(self.poll.registry(), id, "send failed", &mut self.inputs)
+                }
             }
         }
         self.tasks = tasks;
@@ -376,13 +373,11 @@ impl Peers {
                 .and_then(names::first_choice)
             {
                 Some(address) => host.move_client_port(address),
-                None => error!(
-                    "The configuration's address for clients, {client}, is not one of this machine"
-                ),
+                None => error!("Cannot move the client port: {client} is not a local address"),
             }
         });
         if let Err(error) = resolver {
-            error!("No thread to look up the address for clients: {error}");
+            error!("Cannot start a thread to resolve the client address: {error}");
         }
     }
 
@@ -409,7 +404,7 @@ impl Peers {
                     );
                 }
                 DialEvent::NotResolved { error, .. } => {
-                    warn!("Cannot find an address of the leader: {error}")
+                    warn!("Cannot resolve the leader's address: {error}")
                 }
                 DialEvent::Unreachable { to } => self.inputs.push(Input::LinkDown { link: to }),
             }
@@ -421,7 +416,7 @@ impl Peers {
                     info!("Listening for learners on {bound_to}")
                 }
                 ListenEvent::Failed { address, error } => {
-                    warn!("Couldn't bind to the port for learners {address}: {error}")
+                    warn!("Couldn't bind to the learner port {address}: {error}")
                 }
             }
         }
@@ -436,9 +431,9 @@ impl Peers {
             if self.readers.len() >= most {
                 if let Some(more) = TOO_MANY.allow() {
                     warn!(
-                        "Too many links: the one from {} is refused. This server takes {most}. \
-                         Raise a low limit of open files, or let observers connect to followers \
-                         with observerMasterPort{more}",
+                        "Too many learner connections; refused {} (limit {most}). Raise the open \
+                         file limit if it is low, or let observers connect to followers with \
+                         observerMasterPort{more}",
                         connection.address
                     );
                 }
@@ -489,10 +484,10 @@ impl Peers {
                     self.inputs.push(Input::LinkDown { link: id });
                 }
                 (Err(Refused { reason, is_silent: true, .. }), None) => {
-                    debug!("The connection of {address} has ended: {reason}")
+                    debug!("Connection from {address} closed: {reason}")
                 }
                 (Err(Refused { reason, .. }), None) => {
-                    warn!("The learner at {address} is refused: {reason}")
+                    warn!("Refused the learner at {address}: {reason}")
                 }
             }
         }

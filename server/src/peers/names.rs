@@ -170,7 +170,7 @@ fn look_up_by(
         }
         Err(error) => {
             warn!(
-                "{host} cannot be looked up ({error}): using its last known address {}",
+                "Cannot resolve {host} ({error}): using its last known address {}",
                 listed(&before)
             );
             Ok(with_port(before, port))

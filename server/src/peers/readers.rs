@@ -124,7 +124,7 @@ impl Readers {
         let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
             note_replaced_stranger(*address);
-            self.fail(registry, *id, "a new connection has taken its place", inputs);
+            self.fail(registry, *id, "evicted by a new connection", inputs);
         }
     }
 
@@ -139,7 +139,7 @@ impl Readers {
         let Some(reader) = self.readers.get_mut(&id) else { return false };
         reader.is_closed_by_peer |= event.is_read_closed() || event.is_error();
         if event.is_writable() && !reader.link.flush() {
-            self.fail(registry, id, "it could not be sent to", inputs);
+            self.fail(registry, id, "send failed", inputs);
             return true;
         }
         let is_readable = event.is_readable() || reader.is_closed_by_peer;
@@ -203,7 +203,7 @@ impl Readers {
                 Ok(0) => {
                     return Err(io::Error::new(
                         io::ErrorKind::UnexpectedEof,
-                        "the peer has closed it",
+                        "connection closed by peer",
                     ));
                 }
                 Ok(n) => {

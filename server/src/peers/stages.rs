@@ -323,7 +323,7 @@ impl Stages {
                     if let Some(refusal) = refusal {
                         warn!(
                             "Failed to authenticate using SASL, which is not required: {refusal}. \
-                             The connection of {address} stays"
+                             Keeping the connection from {address}"
                         );
                     }
                     return sent;
@@ -387,7 +387,9 @@ impl Stages {
         match self.poll.poll(&mut events, Some(left)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.to_string()),
             _ if self.stop.is_set.load(Ordering::SeqCst) => {
-                return Err("others wait, and it is slow".to_owned());
+                return Err(
+                    "slow handshake aborted because other connections are waiting".to_owned()
+                );
             }
             _ => {}
         }
@@ -398,8 +400,8 @@ impl Stages {
 impl Arrival {
     fn reason(&self) -> String {
         match self {
-            Self::Nothing => "it took too long".to_owned(),
-            _ => "the other side has closed it".to_owned(),
+            Self::Nothing => "timed out".to_owned(),
+            _ => "connection closed by peer".to_owned(),
         }
     }
 }

@@ -31,7 +31,8 @@ impl Loader {
                 )),
                 Ok(Err(error)) => problems.push(format!("{origin}: {error}{}", likely_cause(text))),
                 Err(_) => problems.push(format!(
-                    "{origin}: {key}={text} is wrong; allowed: server.N, with a number"
+                    "{origin}: {key}={text} is invalid; allowed: server.N, where N is the server \
+                     id"
                 )),
             }
         }
@@ -77,7 +78,7 @@ impl Loader {
         let path = data_dir.join("version-2").join(ConfigCopy::NAME);
         let copy = dynamic::read_copy(&path).unwrap_or_else(|reason| {
             self.warn(format!(
-                "{}: {reason}; the files beside {} count",
+                "{}: {reason}; using the configuration files next to {}",
                 path.display(),
                 config_file.display()
             ));
@@ -86,9 +87,8 @@ impl Loader {
         let known = ConfigCopy::begin(me, files, self.last_seen.take(), copy);
         if known.is_from_copy {
             self.warn(format!(
-                "{} names the servers of version {version:x}, and a reconfiguration has made a \
-                 later one: {} counts. To go back to {} all the same, stop all members and move \
-                 that copy aside on each",
+                "{} has the outdated configuration version {version:x}; using the newer one in \
+                 {}. To roll back to {}, stop all servers and move the newer file aside on each",
                 config_file.display(),
                 path.display(),
                 config_file.display()
@@ -96,8 +96,8 @@ impl Loader {
         }
         if !dynamic::is_writable(&files_directory) {
             self.warn(format!(
-                "{} cannot be written to: a reconfiguration is kept in {} only, and a server of \
-                 Apache ZooKeeper would begin with the old members. Let this user write there",
+                "{} is not writable: reconfigurations are saved only in {}, and Apache ZooKeeper \
+                 would start with the old members. Give this user write access",
                 files_directory.display(),
                 path.display()
             ));
@@ -121,20 +121,18 @@ impl Loader {
         let standalone_enabled = self.get(rows::STANDALONE_ENABLED);
         if voters == 0 && !standalone_enabled {
             self.problems
-                .push("standaloneEnabled=false without any server.N that votes".to_owned());
+                .push("standaloneEnabled=false requires at least one voting server.N".to_owned());
         } else if voters <= 1 && standalone_enabled && observers > 0 {
-            self.problems
-                .push(format!("{observers} observers without an ensemble that they could observe"));
-        } else if voters == 1 && standalone_enabled {
-            self.warn("only one server.N: it runs standalone, and the line is ignored".to_owned());
-        } else if voters == 1 || voters == 2 {
-            self.warn(format!(
-                "{voters} servers that vote: none of them may fail. At least 3 are needed"
+            self.problems.push(format!(
+                "{observers} observers are configured without an ensemble of voters"
             ));
+        } else if voters == 1 && standalone_enabled {
+            self.warn("only one server.N line: ignoring it and running standalone".to_owned());
+        } else if voters == 1 || voters == 2 {
+            self.warn(format!("{voters} voting servers tolerate no failure; use at least 3"));
         } else if voters > 0 && voters % 2 == 0 {
             self.warn(format!(
-                "{voters} servers that vote tolerate no more failures than {}; an odd number is \
-                 better",
+                "{voters} voting servers tolerate no more failures than {}; use an odd number",
                 voters - 1
             ));
         }
@@ -157,7 +155,7 @@ impl Loader {
                 let path = self.get(rows::DATA_DIR).unwrap_or_default().join("myid");
                 let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
                 self.problems.push(format!(
-                    "myid file is missing: write this server's number, that of its server.N line \
+                    "myid file is missing: write this server's id, the N of its server.N line \
                      ({}), into {}",
                     numbers.join(", "),
                     path.display()
@@ -175,13 +173,12 @@ impl Loader {
         if my_id.0 > LARGEST_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
             self.problems.push(format!(
                 "extendedTypesEnabled is true but Server ID is too large: myid is {my_id}. Cannot \
-                 be larger than {LARGEST_EXTENDED_ID}: ephemeral nodes of its sessions would read \
-                 as TTL nodes. Give this server another number, in myid and in server.N"
+                 be larger than {LARGEST_EXTENDED_ID}: its ephemeral nodes would be mistaken for \
+                 TTL nodes. Change the id in myid and in server.N"
             ));
         } else if !(0..=255).contains(&my_id.0) {
             self.warn(format!(
-                "myid {my_id} is not from 0 to 255: sessions of several servers may get the same \
-                 number"
+                "myid {my_id} is not from 0 to 255: session ids of different servers may collide"
             ));
         }
         let wildcard = config
@@ -190,9 +187,9 @@ impl Loader {
             .and_then(|own| own.addresses.iter().find(|address| address.is_wildcard()));
         if let Some(wildcard) = wildcard.filter(|_| self.get(rows::RECONFIG_ENABLED)) {
             self.warn(format!(
-                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can become \
-                 everybody's, and then neither servers of ZooKeeper nor members that never knew \
-                 its real address can follow this one. Write the real address, and set \
+                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can propagate \
+                 to all servers. ZooKeeper servers, and servers that never knew the real address, \
+                 then cannot follow this one. Write the real address, and set \
                  quorumListenOnAllIPs=true if it cannot be bound",
                 wildcard.host
             ));
@@ -202,21 +199,20 @@ impl Loader {
         if (named == "observer") != is_observer {
             let role = if is_observer { "observer" } else { "participant" };
             self.warn(format!(
-                "peerType={named} does not fit the list of servers, by which this is a {role}; \
-                 the list counts"
+                "peerType={named} conflicts with the server list; using the listed role, {role}"
             ));
         }
         let tick_time_ms = clamp(self.get(rows::TICK_TIME));
         let election_port_bind_retry = u32::try_from(self.get(rows::ELECTION_PORT_BIND_RETRY))
             .unwrap_or_else(|_| {
                 let origin = self.origin(rows::ELECTION_PORT_BIND_RETRY);
-                self.warn(format!("{origin}: electionPortBindRetry is negative; taken as 3"));
+                self.warn(format!("{origin}: electionPortBindRetry is negative; using 3"));
                 3
             });
         if options.oracle_path.is_some() && config.is_hierarchical() {
             let origin = self.origin(rows::ORACLE_PATH);
             self.warn(format!(
-                "{origin}: oraclePath is for two servers that vote; with groups it has no effect"
+                "{origin}: oraclePath has no effect with groups; it applies to two voters"
             ));
         }
         let known = self.known.take().unwrap_or_else(|| {
@@ -289,8 +285,7 @@ impl Loader {
                 () => "",
             };
             self.problems.push(format!(
-                "{}:1: {first_line:?} is wrong; allowed: a number, and nothing else on the \
-                 line{saved}",
+                "{}:1: {first_line:?} is invalid; allowed: only a number on the line{saved}",
                 path.display()
             ));
         }

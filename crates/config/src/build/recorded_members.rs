@@ -22,7 +22,7 @@ impl Loader {
         let copy =
             auto_reconfig::copy(me, &listed, &snap_dir, discarded).unwrap_or_else(|reason| {
                 let path = snap_dir.join(ConfigCopy::NAME);
-                self.warn(format!("{}: {reason}; the server.N lines count", path.display()));
+                self.warn(format!("{}: {reason}; using the server.N lines", path.display()));
                 None
             });
         let known = ConfigCopy::begin(me, listed, None, copy);

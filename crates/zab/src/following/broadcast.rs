@@ -47,7 +47,7 @@ impl Following {
             PacketKind::MOVED => {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
                 let session =
-                    SessionId(i64::from_be_bytes(*id.ok_or("a MOVED without a session")?));
+                    SessionId(i64::from_be_bytes(*id.ok_or("MOVED packet without a session id")?));
                 shared.outputs.push_back(Output::Client(ClientEvent::Disowned { session }));
             }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
@@ -57,13 +57,13 @@ impl Following {
                         .outputs
                         .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
                 },
-                None => return Err("a REVALIDATE that cannot be read"),
+                None => return Err("malformed REVALIDATE"),
             },
             PacketKind::SYNC => match &mut self.feeding {
                 Some(feeding) => feeding.synced(shared),
                 None => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
             },
-            kind => warn!("The leader sent {kind} {}, which is ignored", packet.zxid),
+            kind => warn!("Ignoring unexpected packet {kind} {} from the leader", packet.zxid),
         }
         Ok(())
     }
@@ -99,7 +99,10 @@ impl Following {
             return Ok(());
         }
         if !shared.history.is_next(zxid) || epoch_of(zxid) > self.epoch {
-            warn!("The leader {} sent transaction {zxid} behind {last}", self.upstream.sid.0);
+            warn!(
+                "Out-of-order proposal from leader {}: got {zxid} after {last}",
+                self.upstream.sid.0
+            );
             return Err("a gap in the leader's proposals");
         }
         if let Some(config) = shared.reconfiguration(&payload) {
@@ -120,7 +123,7 @@ impl Following {
         packet: Packet,
     ) -> Result<(), Reason> {
         let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else {
-            return Err("an activation without a leader");
+            return Err("reconfig commit without a leader id");
         };
         let designated = Sid(data.get_i64());
         if packet.kind == PacketKind::INFORMANDACTIVATE {
@@ -160,7 +163,7 @@ impl Following {
             shared.designated = designated;
         }
         match has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
-            true => Err("the new configuration has another role for us, or another leader"),
+            true => Err("a reconfiguration changed the leader or this server's role"),
             false => Ok(()),
         }
     }
@@ -239,10 +242,7 @@ impl Following {
         if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }
-        warn!(
-            "A digest differs from that of leader {}: asking it for a snapshot",
-            self.upstream.sid.0
-        );
+        warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
         (shared.left_for_snapshot, shared.has_diverged) = (Some(self.epoch), true);
         Err("the tree differs from the leader's: a snapshot is needed")
     }

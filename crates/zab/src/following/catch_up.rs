@@ -32,11 +32,11 @@ impl Following {
             return Ok(());
         }
         info!(
-            "The leader {} synchronises us from {last} with {} {}",
+            "Synchronising with leader {} from zxid {last} using {} {}",
             self.upstream.sid.0, packet.kind, packet.zxid
         );
         if packet.kind == PacketKind::SNAP && self.may_hide_tail(shared) {
-            info!("Asking again without the proposals that are not committed");
+            info!("Reconnecting with the last committed zxid to avoid a snapshot");
             self.common = Some(shared.history.last_committed());
             self.connect_again(now_ms, shared);
             return Ok(());
@@ -52,7 +52,7 @@ impl Following {
             }
             PacketKind::TRUNC => {
                 if packet.zxid > self.reported || packet.zxid.0 < 0 {
-                    return Err("the leader cuts what we do not have");
+                    return Err("the leader sent TRUNC with a zxid that this server does not have");
                 }
                 // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A
                 // leader on ZooKeeper 3.4 finds no such transaction, and cuts back to the one
@@ -83,7 +83,7 @@ impl Following {
                 };
                 if milestones().first().is_some_and(is_other) && !mutant!(HistoriesMixed) {
                     warn!(
-                        "The leader {} truncates another history than ours: a snapshot is needed",
+                        "History differs from leader {} at the TRUNC zxid: a snapshot is needed",
                         self.upstream.sid.0
                     );
                     self.ask_for_snapshot(now_ms, shared);
@@ -107,7 +107,7 @@ impl Following {
                 self.begins = Begins::new(milestones());
                 self.stage = Stage::Receiving { zxid: packet.zxid };
             }
-            _ => return Err("the leader began neither with DIFF, TRUNC nor SNAP"),
+            _ => return Err("expected DIFF, TRUNC or SNAP from the leader"),
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl Following {
         shared: &mut Shared,
     ) -> Result<(), Reason> {
         let Stage::Receiving { zxid } = self.stage else {
-            return Err("a snapshot that was not announced");
+            return Err("received a snapshot without a SNAP packet");
         };
         shared.install(zxid, std::mem::take(&mut self.begins));
         self.begin_transactions(now_ms, shared);
@@ -233,7 +233,7 @@ impl Following {
     /// Takes NEWLEADER: the history is complete, and becomes that of the epoch.
     fn new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         if packet.zxid != epoch_zxid(self.epoch) {
-            return Err("NEWLEADER of another epoch");
+            return Err("NEWLEADER has the wrong epoch");
         }
         // This is the last moment to refuse. A snapshot is only staged so far, and the old files
         // still count if the role ends here (`staged-until-complete`).

@@ -129,7 +129,7 @@ impl Following {
         packet: &Packet,
     ) -> Result<(), Reason> {
         if packet.kind != PacketKind::LEADERINFO {
-            return Err("the leader did not begin with LEADERINFO");
+            return Err("expected LEADERINFO from the leader");
         }
         // These obstacles show again at once if they are still there.
         shared.obstacle.take_if(|obstacle| {
@@ -157,7 +157,7 @@ impl Following {
             // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
             // back.
             shared.pause_ms = shared.options.tick_ms;
-            return Err("the leader's epoch is lower than one that was promised");
+            return Err("the leader's epoch is lower than the accepted epoch");
         }
         // `epoch-promised-once`: two candidates can choose the same epoch. If this server has
         // promised it already, perhaps to the other one and before a crash, it may follow, but its
@@ -188,7 +188,7 @@ impl Following {
             .map_or(shared.history.last_logged(), |committed| committed.zxid);
         shared.meet(Obstacle::LeaderLacks { leader: self.leader, held: at, epoch: shared.current });
         shared.refuses_leader = true;
-        Err("the leader's history lacks what is committed here")
+        Err("the leader lacks transactions that this server has committed")
     }
 
     /// Answers LEADERINFO, now that the promise is durable.
@@ -222,7 +222,7 @@ impl Following {
         let Stage::AwaitingVoters { until_ms, was_outbid } = self.stage else { return Ok(()) };
         let counts = shared.promise_counts(self.was_upstream_member);
         if shared.heard.is_outbid && !was_outbid {
-            return Err("a voter has a later history than the leader");
+            return Err("a voter has newer data than the leader");
         }
         if counts && (shared.heard.are_all || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.current);

@@ -230,7 +230,7 @@ impl Leading {
     /// Passes a request on that a learner forwards for its client.
     pub(super) fn request(&mut self, shared: &mut Shared, at: usize, packet: Packet) {
         let Some(request) = RequestData::decode(packet.data.as_ref()) else {
-            return self.learners.close(shared, at, "a REQUEST that cannot be read");
+            return self.learners.close(shared, at, "malformed REQUEST");
         };
         shared.outputs.push_back(Output::Client(ClientEvent::Request {
             link: self.learners[at].link,

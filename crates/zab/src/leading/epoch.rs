@@ -49,7 +49,7 @@ impl Leading {
                 // this leader. Java leaves it outside for as long as the leader lives; an election
                 // costs less than a member.
                 shared.epoch_floor = shared.epoch_floor.max(self.learners[at].accepted);
-                Err("a member has promised a later epoch")
+                Err("a follower has accepted a higher epoch")
             }
             _ => {
                 self.inform(now_ms, shared, at);
@@ -96,7 +96,7 @@ impl Leading {
             .max(shared.accepted)
             .max(shared.epoch_floor);
         if promised >= MAX_EPOCH {
-            return Err("there is no later epoch");
+            return Err("the epoch has reached its maximum");
         }
         self.epoch = promised + 1;
         if shared.last_seen().version == 0 {
@@ -154,7 +154,7 @@ impl Leading {
             .and_then(|data| data.get(..4))
             .map(|b| i32::from_be_bytes(b.try_into().expect("four")))
         else {
-            self.learners.close(shared, at, "an ACKEPOCH that cannot be read");
+            self.learners.close(shared, at, "malformed ACKEPOCH");
             return Ok(());
         };
         let learner = &mut self.learners[at];
@@ -175,12 +175,15 @@ impl Leading {
                 if shared.standing == Standing::New
                     && shared.quorum.weight(self.learners[at].sid) != 0
                 {
-                    return Err("a voter has a later history than this new server");
+                    return Err("a voter has newer data than this new server");
                 }
                 self.learners.close(
                     shared,
                     at,
-                    &format!("it is ahead of us, with epoch {current:x} and zxid {}", packet.zxid),
+                    &format!(
+                        "it is ahead of the leader, with epoch {current:x} and zxid {}",
+                        packet.zxid
+                    ),
                 );
                 return Ok(());
             }
@@ -246,10 +249,7 @@ impl Leading {
         self.initial = shared.history.last_logged();
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         self.phase = Phase::CatchingUp { own_step: Some(shared.commit_epoch(self.epoch)) };
-        info!(
-            "Epoch {:x} is promised by a quorum; its history ends with {}",
-            self.epoch, self.initial
-        );
+        info!("A quorum accepted epoch {:x}; last zxid is {}", self.epoch, self.initial);
         self.catch_up_promised(now_ms, shared);
     }
 

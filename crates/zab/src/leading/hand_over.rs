@@ -99,7 +99,10 @@ impl Leading {
         if departure == Departure::Follow && !self.may_hand_over(shared, to) {
             return warn!("Leadership transfer failed: no eligible follower");
         }
-        info!("Handing over: {} proposals are not committed yet", shared.history.outstanding());
+        info!(
+            "Starting leadership transfer with {} outstanding proposals",
+            shared.history.outstanding()
+        );
         let round_trip_ms = shared.vitals.lock().round_trip_ms().min(LIMIT_MS / 2);
         let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
@@ -196,7 +199,7 @@ impl Leading {
             let Some(successor) = successor else {
                 return !fit.is_empty() && now_ms < it.deadline_ms;
             };
-            info!("Server {successor} is to lead next: everything through {last} is committed");
+            info!("Transferring leadership to server {successor}; last committed zxid is {last}");
             self.announce(shared, successor);
             (it.step, it.deadline_ms) = (Step::Announced, now_ms + GOODBYE_MS);
         }

@@ -26,7 +26,7 @@ impl Peer {
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
-                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has given up")
+                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has stepped down")
             }
             // The voters' connect timeouts differ. Unless they give up together, they avoid the
             // winner at different times, and it wins again.
@@ -51,7 +51,7 @@ impl Peer {
                         || (election.is_backer(sid) && !is_overdue)
                 });
                 (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
-                    .then_some("the voters that still follow are no quorum")
+                    .then_some("the remaining followers do not form a quorum")
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
         }

@@ -114,9 +114,14 @@ impl Peer {
         if self.doubts.asked_ms.is_none() {
             match self.leader_silence_ms(now_ms) {
                 Some(ms) => {
-                    info!("No heartbeat from leader {leader} for {ms} ms; asking the voters")
+                    info!(
+                        "No heartbeat from leader {leader} for {ms} ms; checking with the other \
+                         voters"
+                    )
                 }
-                None => info!("No heartbeat from a quorum; asking the voters"),
+                None => {
+                    info!("No heartbeat from a quorum; checking whether the voters still follow")
+                }
             }
         }
         if self.doubts.asked_ms.is_none_or(|asked_ms| now_ms >= asked_ms + HEARTBEAT_MS) {
