@@ -1,11 +1,11 @@
-//! The files of a member with `oxkeeper.autoReconfig`. zoo.cfg lists the members that are wanted,
-//! and the copy beside the history ([`ConfigCopy`]) has those that vote. The server makes the
-//! reconfigurations.
+//! Decides whether the recorded membership is still valid under `oxkeeper.autoReconfig`. zoo.cfg
+//! lists the wanted servers, and the record in the data directory ([`ConfigCopy`]) lists the actual
+//! voters.
 //!
-//! A server without the option leaves the copy as it is, for instance after a chart was rolled
-//! back. The copy is then out of date, and a leader that does not reconfigure would refuse the
-//! member for its version. So a member notes its accepted epoch when it stops. If the next start
-//! finds another one, a different server has used the directory, and the copy no longer counts.
+//! A server without the option, for example after a chart rollback, does not update the record. A
+//! leader that does not reconfigure would then reject its stale version. So the server saves its
+//! accepted epoch at shutdown. If that differs at the next start, another server has used the
+//! directory and the record is discarded.
 
 use crate::dynamic::read_copy;
 use oxkeeper_zab::membership::recorded_membership;
@@ -18,8 +18,8 @@ const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// Has the content of [`ACCEPTED_EPOCH`], from a stop until the next start.
 const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 
-/// Removes the note of the last stop from the directory of the snapshots, and the copy if it is
-/// out of date. To be called before the member takes part in an election.
+/// Removes the note of the last stop from the snapshot directory, and the copy if it is out of
+/// date. To be called before the member takes part in an election.
 ///
 /// # Errors
 /// Those of the file system.
@@ -34,7 +34,7 @@ pub fn note_start(snap_dir: &Path) -> io::Result<()> {
     remove(EPOCH_AT_STOP)
 }
 
-/// Notes the accepted epoch, which must not change any more.
+/// Records the accepted epoch, which must not change any more.
 ///
 /// # Errors
 /// Those of the file system.
@@ -45,7 +45,7 @@ pub fn note_stop(snap_dir: &Path) -> io::Result<()> {
 fn was_used_by_another(snap_dir: &Path) -> bool {
     let [noted, accepted] =
         [EPOCH_AT_STOP, ACCEPTED_EPOCH].map(|name| fs::read(snap_dir.join(name)).ok());
-    // A power cut or a full disk may have left the note empty.
+    // A power failure or a full disk may have left the note empty.
     noted.is_some_and(|noted| !noted.is_empty() && Some(noted) != accepted)
 }
 

@@ -105,7 +105,7 @@ enum Origin {
     File { path: PathBuf, line: usize },
     /// `-D` on the command line or in a variable.
     Definition(&'static str),
-    /// A word of the command line.
+    /// A command-line argument.
     Word,
     /// The default of a server without configuration.
     Default,
@@ -149,13 +149,14 @@ struct Loader {
     dynamic_file: Option<PathBuf>,
     /// The configuration in `<zoo.cfg>.dynamic.next`.
     last_seen: Option<Config>,
-    /// Both configurations, after a comparison with the copy beside the history.
+    /// Both configurations, after a comparison with the copy in the data directory.
     known: Option<KnownConfigs>,
     /// An error that Java notices after reading the configuration, with another exit code.
     unexpected: Option<String>,
-    /// Options that a key without effect was to turn on, and what to say of that key.
+    /// Security options that an ineffective key was meant to enable, with the message about that
+    /// key.
     wanted_protections: Vec<(String, String)>,
-    /// The protection that zoo.cfg and the `-D` words ask for, also by keys without effect.
+    /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
     wishes: Vec<Wish>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,

@@ -1,5 +1,5 @@
-//! The configuration of a member of an ensemble: the members, its own number among them, and the
-//! options of their cooperation.
+//! The configuration of a server in an ensemble: the server list, its own id, and the election and
+//! quorum options.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,16 +18,16 @@ pub struct EnsembleConfig {
     pub config: Config,
     /// The configuration that was proposed before the last stop.
     pub last_seen: Option<Config>,
-    /// The copy of both beside the history.
+    /// The copy of both in the data directory.
     pub copy: ConfigCopy,
-    /// Whether the copy was later than the files beside zoo.cfg.
+    /// Whether the copy was later than the files next to zoo.cfg.
     pub is_from_copy: bool,
     /// dynamicConfigFile, as written.
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether this server has no vote in `config`.
     pub is_observer: bool,
-    /// Whether there is a port for clients. Without clientPort and without one on its own line a
-    /// member has none, and `ServerConfig::client_port` has no meaning.
+    /// Whether there is a client port. Without clientPort and without one on its own line a member
+    /// has none, and `ServerConfig::client_port` has no meaning.
     pub takes_clients: bool,
     /// With `oxkeeper.autoReconfig`, the members in zoo.cfg.
     pub listed: Option<Config>,
@@ -122,14 +122,14 @@ pub struct LinkTlsOptions {
     pub accepts_both: bool,
 }
 
-/// Logins between servers. Each field is one of [`super::table::rows`].
+/// Authentication between servers. Each field is one of [`super::table::rows`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoginOptions {
-    /// quorum.auth.enableSasl: the JAAS file is read, and servers that connect may log in.
+    /// quorum.auth.enableSasl: the JAAS file is read, and servers that connect may authenticate.
     pub enabled: bool,
-    /// quorum.auth.learnerRequireSasl: this server logs in where it connects.
+    /// quorum.auth.learnerRequireSasl: this server authenticates where it connects.
     pub learner_requires: bool,
-    /// quorum.auth.serverRequireSasl: servers that connect must log in.
+    /// quorum.auth.serverRequireSasl: servers that connect must authenticate.
     pub server_requires: bool,
     /// quorum.auth.learner.saslLoginContext.
     pub learner_section: String,
@@ -140,7 +140,7 @@ pub struct LoginOptions {
 }
 
 impl LoginOptions {
-    /// Returns why these options exclude each other, in Java's words.
+    /// Returns why these options exclude each other, in ZooKeeper's wording.
     pub(crate) fn contradiction(&self) -> Option<&'static str> {
         match self {
             Self { enabled: false, learner_requires: true, .. } => Some(
@@ -178,7 +178,7 @@ impl EnsembleConfig {
         self.config.members.get(&self.my_id).map_or(&[], |member| &member.addresses)
     }
 
-    /// Takes over a committed configuration.
+    /// Adopts a committed configuration.
     pub fn activate(&mut self, config: Config) {
         self.last_seen.take_if(|seen| seen.version <= config.version);
         self.copy.activate(&config);
@@ -266,7 +266,7 @@ pub fn hosts_of(config: &Config, next: Option<&Config>) -> Vec<String> {
     hosts.into_iter().cloned().collect()
 }
 
-/// Returns the version in the name of a dynamic file: the hexadecimal number behind its last dot.
+/// Returns the version in the name of a dynamic file: the hexadecimal number after its last dot.
 #[must_use]
 pub fn version_of(dynamic_file: &Path) -> u64 {
     DynamicConfigFiles::version_of(&dynamic_file.as_os_str().to_string_lossy())

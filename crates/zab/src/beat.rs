@@ -1,29 +1,28 @@
-//! The short messages by which members show that they are alive and keep their leases
-//! ([`crate::Vitals`]).
+//! The wire format of the heartbeats that renew leases ([`crate::Vitals`]).
 //!
-//! They travel on the election connections, where nothing long can be ahead of them, and in packets
-//! of the kind [`PacketKind::BEAT`]. To ZooKeeper and to Oxkeeper 0.1.0 one looks like a
-//! notification with an unknown state, which they ignore.
+//! They are sent on the election connections, where no large message can delay them, and also as
+//! [`PacketKind::BEAT`] on the quorum connections. ZooKeeper and Oxkeeper 0.1.0 parse a heartbeat
+//! as a notification with an unknown state, and ignore it.
 
 use crate::packet::{Packet, PacketKind};
 use crate::quorum::Sid;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_proto::Zxid;
 
-/// Stands where a notification has the sender's state.
+/// Occupies the state field of a notification.
 const MAGIC: &[u8; 4] = b"beat";
-/// Stands where a notification has its version. With this one no configuration is expected behind
-/// it.
+/// Occupies the version field of a notification. Version 0 carries no configuration.
 const VERSION: i32 = 0;
 const LENGTH: usize = 74;
 
-/// What a [`Beat`] says. Times are milliseconds, each on the clock of the member that has made it.
+/// The content of a [`Beat`]. Each timestamp is in milliseconds on the clock of the server that
+/// took it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
     /// Learner to leader: it still follows, and asks for its lease to be renewed.
     Renew {
-        /// When the learner began to ask, which tells this stay with the leader from an earlier
-        /// one.
+        /// When the learner began to request leases. It distinguishes this connection from earlier
+        /// ones.
         since_ms: u64,
         /// The learner's time.
         sent_ms: u64,
@@ -34,7 +33,7 @@ pub(crate) enum Meaning {
         /// The member whose link carries the learner's reports to the leader: itself, or its
         /// observer master.
         via: Sid,
-        /// It feeds an observer that takes no lease.
+        /// The learner is the observer master of an observer without lease support.
         has_unleased: bool,
     },
     /// Leader to learner: the answer to [`Self::Renew`].
@@ -45,19 +44,19 @@ pub(crate) enum Meaning {
         echo_ms: u64,
         /// How long ago a quorum has confirmed the leader.
         age_ms: u64,
-        /// An observer of the ensemble takes no lease.
+        /// An observer of the ensemble has no lease support.
         has_unleased: bool,
     },
-    /// Learner to leader, behind a report on the same link: every session that it has heard in this
-    /// stay, up to this time of the leader, has been named.
+    /// Learner to leader, after a session report on the same connection: all session activity up to
+    /// `through_ms` on the leader's clock has been reported.
     Reported { since_ms: u64, through_ms: u64 },
-    /// To the voters, from a member that does not hear a leader: who can be reached?
+    /// Sent by a server without a leader, to find out which voters it can reach.
     Probe,
     /// The answer to [`Self::Probe`], and whether the voter does not hear a leader either.
     Reached { is_adrift: bool },
 }
 
-/// A sign of life.
+/// A heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
     pub(crate) from: Sid,
@@ -72,7 +71,7 @@ impl Beat {
         self.to
     }
 
-    /// Reads a message of the election port; `None` if it is no beat.
+    /// Reads a message of the election port; `None` if it is not a heartbeat.
     pub fn decode(message: &[u8]) -> Option<Self> {
         let mut rest = message.get(..LENGTH)?.strip_prefix(MAGIC)?;
         let (from, to, epoch, via) =

@@ -1,6 +1,6 @@
-//! How a learner catches up: with the transactions behind its history (DIFF), after truncating
-//! that (TRUNC), or with a snapshot (SNAP). The last transaction that both histories have decides
-//! which (`common-prefix-decides`).
+//! Chooses how to synchronise a learner: send the missing transactions (DIFF), truncate its log
+//! first (TRUNC), or send a snapshot (SNAP). The choice depends on the last transaction that both
+//! sides have in common (`common-prefix-decides`).
 
 use crate::history::{History, Lookup};
 use crate::learner::Learner;
@@ -14,7 +14,7 @@ use log::info;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 
-/// The byte behind the epoch in ACKEPOCH by which a learner sets [`SyncJob::wants_diff`]. Leaders
+/// The byte after the epoch in ACKEPOCH by which a learner sets [`SyncJob::wants_diff`]. Leaders
 /// that do not know it read only the epoch.
 pub(crate) const WANTS_DIFF: u8 = 1;
 
@@ -26,9 +26,9 @@ pub(crate) fn wants_diff(packet: &Packet) -> bool {
 /// The catch-up of a learner from the files, because the leader's memory does not reach back
 /// far enough.
 ///
-/// The owner of the files sends DIFF{through}, TRUNC{to} or SNAP{zxid} with a body, then all
-/// transactions behind it up to `through` as [`committed_packets`]: from the log up to
-/// `files_through`, and behind it from `cached`. A snapshot must not be newer than `through`, and
+/// The storage layer sends DIFF{through}, TRUNC{to} or SNAP{zxid} with a body, then all
+/// transactions after it up to `through` as [`committed_packets`]: from the log up to
+/// `files_through`, and after it from `cached`. A snapshot must not be newer than `through`, and
 /// transactions that it holds are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncJob {
@@ -36,13 +36,13 @@ pub struct SyncJob {
     pub peer_last: Zxid,
     /// Whether the learner is an Oxkeeper server, see [`plan_from_log`](crate::plan_from_log).
     pub is_ours: bool,
-    /// The mark of its last transaction: with another one at that zxid only a snapshot will do
-    /// (`one-history`).
+    /// The hash of its last transaction. If the leader's differs at that zxid, a snapshot is
+    /// required (`one-history`).
     pub peer_mark: Mark,
     /// The data of the SNAP packet for a learner that reads it: the first transaction of each
     /// epoch.
     pub begins: Option<Bytes>,
-    /// Whether only a snapshot will do. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
+    /// Whether a snapshot is required. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
     pub must_snap: bool,
     /// Whether a snapshot would disconnect clients that the learner has kept over a reload, so
     /// that a longer part of the log is worth sending.
@@ -93,7 +93,7 @@ impl Source {
         }
     }
 
-    /// How many learners may catch up from here before an observer is refused.
+    /// The number of concurrent syncs from this source at which observers are refused.
     pub fn limit(self, options: &PeerOptions) -> usize {
         match self {
             Source::Memory => options.max_diff_syncs,
@@ -143,7 +143,7 @@ pub(crate) fn fit_to_version(
     };
     let after = match plan {
         Some(SyncPlan::Diff { after } | SyncPlan::Trunc { to: after }) => after,
-        // The owner of the files checks what it sends. Proposals follow from memory.
+        // The storage layer checks what it sends. Proposals follow from memory.
         Some(SyncPlan::Snap) | None => through,
     };
     let newest_first = shared.history.known(shared.history.last_logged()).rev();
@@ -161,9 +161,9 @@ pub(crate) fn fit_to_version(
 /// `common-prefix-decides`: plans the catch-up of a learner by the transactions of the log,
 /// oldest first, which are read only as far as needed.
 ///
-/// `is_ours`: the learner truncates its snapshots, too. A Java server may start from a snapshot
-/// that holds what was truncated (ZOOKEEPER-4837), so it gets TRUNC only where Java's own leader
-/// sends it: not once a later epoch has begun.
+/// `is_ours`: the learner truncates its snapshots, too. A ZooKeeper server may start from a
+/// snapshot that holds what was truncated (ZOOKEEPER-4837), so it gets TRUNC only where Java's own
+/// leader sends it: not once a later epoch has begun.
 pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zxid>) -> SyncPlan {
     if !is_transaction(last) {
         return SyncPlan::Snap;
@@ -338,7 +338,7 @@ mod tests {
             assert_eq!(plan_from_log(peer, true, log), plan, "{peer}");
         }
         assert_eq!(plan_from_log(z(1, 1), true, []), SyncPlan::Snap);
-        // Java's servers are cut until a later epoch has begun.
+        // ZooKeeper servers are cut until a later epoch has begun.
         assert_eq!(plan_from_log(z(4, 2), false, log), SyncPlan::Trunc { to: z(4, 1) });
         assert_eq!(plan_from_log(z(2, 9), false, log), SyncPlan::Snap);
         assert_eq!(plan_from_log(z(2, 2), false, log), SyncPlan::Diff { after: z(2, 2) });

@@ -1,8 +1,8 @@
-//! The configuration of an ensemble: its members with roles and addresses, and its text in
-//! notifications, NEWLEADER, `/zookeeper/config` and dynamic configuration files.
+//! Parses and formats the ensemble configuration: servers, roles, addresses, groups and weights.
 //!
-//! The text equals Java's to the byte, with the order of Java's hash tables. The caller decides
-//! which file to read, and whether this server can run with the result.
+//! The text appears in notifications, NEWLEADER, `/zookeeper/config` and dynamic configuration
+//! files. It matches ZooKeeper's byte for byte, including the iteration order of Java's hash
+//! tables. The caller reads the files and checks whether this server can run with the result.
 
 use crate::quorum::{Hierarchy, Quorum, Sid};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -31,9 +31,9 @@ pub struct Member {
     pub addresses: Vec<MemberAddress>,
     /// Whether it votes.
     pub role: MemberRole,
-    /// The address for clients, if the configuration names it.
+    /// The client address, if the configuration names it.
     pub client: Option<HostPort>,
-    /// The address for clients with TLS (ZooKeeper 3.10).
+    /// The client address with TLS (ZooKeeper 3.10).
     pub secure_client: Option<HostPort>,
 }
 
@@ -42,9 +42,9 @@ pub struct Member {
 pub struct MemberAddress {
     /// Name or address, without brackets.
     pub host: String,
-    /// The port for learners, which is open while the server leads.
+    /// The quorum port, which is open while the server leads.
     pub quorum_port: u16,
-    /// The address for votes.
+    /// The election address.
     pub election_port: u16,
 }
 
@@ -83,8 +83,8 @@ pub struct HostPort {
 pub struct ConfigError {
     /// The reason, for the log.
     pub message: String,
-    /// Java's parser fails with an unchecked exception here, as for a number that is none, and
-    /// answers clients accordingly.
+    /// ZooKeeper throws an unchecked exception for this error, such as a malformed number, which
+    /// changes the error code that clients get.
     pub is_unchecked: bool,
 }
 
@@ -118,12 +118,12 @@ impl MemberAddress {
         is_wildcard(&self.host)
     }
 
-    /// The address for votes.
+    /// The election address.
     pub fn election(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.election_port }
     }
 
-    /// The address for learners.
+    /// The quorum address.
     pub fn quorum(&self) -> HostPort {
         HostPort { host: self.host.clone(), port: self.quorum_port }
     }
@@ -324,7 +324,7 @@ impl Config {
     /// `known` ones that has any for the member.
     ///
     /// A member may write a wildcard in its own line, and as the leader it passes that line to all.
-    /// The text has to stay as it is for clients and for Java's servers, so the result only says
+    /// The text has to stay as it is for clients and for ZooKeeper servers, so the result only says
     /// where to connect. A wildcard remains if its member has no other address.
     #[must_use]
     pub fn with_hosts_from(&self, known: &[&Config]) -> Self {

@@ -1,20 +1,20 @@
-//! The copy of a member's configuration beside its history. The files beside zoo.cfg may be
-//! read-only, or be reset when a container is replaced, and an acknowledged reconfiguration must
-//! survive that.
+//! `oxkeeper.members`, a copy of the ensemble configuration in the data directory. The files next
+//! to zoo.cfg may be read-only, or be reset with a container, and an acknowledged reconfiguration
+//! must survive that.
 //!
-//! The copy counts only while the files beside zoo.cfg are older ones that it knows. So an operator
-//! can write another list of servers, and a copied data directory takes no servers to another
-//! ensemble. Java's servers ignore the copy.
+//! The copy overrides those files only if it recognises them, by checksum, as superseded versions.
+//! An operator can therefore still write a new server list, and a copied data directory does not
+//! carry its servers into another ensemble. ZooKeeper ignores the copy.
 //!
-//! The copy also keeps the real hosts of members whose lines have a wildcard, since the files
-//! beside zoo.cfg lose them.
+//! It also stores the real hosts of servers whose lines have a wildcard address, which the other
+//! files lose.
 
 use crate::config::{Config, ConfigError};
 use crate::quorum::Sid;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-/// The most earlier files that are remembered.
+/// The maximum number of superseded configurations to remember.
 const MOST_SUPERSEDED: usize = 64;
 const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. \
                     It counts while the files beside zoo.cfg are older.\n";
@@ -28,7 +28,7 @@ const CHECKSUM: &str = "checksum=";
 /// The copy, as it is on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigCopy {
-    /// Checksums of the earlier files beside zoo.cfg, the latest last.
+    /// Checksums of the earlier files next to zoo.cfg, the latest last.
     superseded: Vec<u64>,
     in_force: Config,
     proposed: Option<Config>,
@@ -39,13 +39,13 @@ pub struct ConfigCopy {
 /// The configurations that a member knows at its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownConfigs {
-    /// The configuration in force.
+    /// The active configuration.
     pub in_force: Config,
     /// The last proposed configuration, if it is later.
     pub last_seen: Option<Config>,
     /// The copy to continue.
     pub copy: ConfigCopy,
-    /// Whether the copy was later than the files beside zoo.cfg.
+    /// Whether the copy was later than the files next to zoo.cfg.
     pub is_from_copy: bool,
 }
 
@@ -62,7 +62,7 @@ pub enum DamagedCopy {
     /// The list of superseded files is missing.
     #[error("the list of superseded files is missing")]
     NoFileList,
-    /// An entry of that list is no number.
+    /// An entry of that list is not a number.
     #[error("{0}")]
     BadFileList(ParseIntError),
     /// A configuration in it is invalid.
@@ -102,10 +102,10 @@ impl FromStr for ConfigCopy {
 }
 
 impl ConfigCopy {
-    /// The name of the file in the directory of the snapshots.
+    /// The name of the file in the snapshot directory.
     pub const NAME: &str = "oxkeeper.members";
 
-    /// Returns the first copy of a member, from the files beside zoo.cfg.
+    /// Returns the first copy of a member, from the files next to zoo.cfg.
     pub fn new(in_force: Config) -> Self {
         Self { superseded: Vec::new(), reached: in_force.clone(), in_force, proposed: None }
     }
@@ -140,14 +140,14 @@ impl ConfigCopy {
         text
     }
 
-    /// Notes a proposed configuration. One that is not later than the one in force withdraws an
+    /// Records a proposed configuration. One that is not later than the active one withdraws an
     /// earlier proposal.
     pub fn propose(&mut self, config: &Config) {
         self.proposed =
             Some(config.clone()).filter(|config| config.version > self.in_force.version);
     }
 
-    /// Notes a configuration that is in force. Files with the one before are out of date from now
+    /// Records a configuration that is active. Files with the one before are out of date from now
     /// on.
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.in_force.to_text());
@@ -156,7 +156,7 @@ impl ConfigCopy {
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
-    /// Lets this copy count in place of any files that have a member in common with it.
+    /// Makes this copy override `files` if they have a server in common.
     pub fn outrank(&mut self, files: &Config) {
         if self.reached.shares_a_member(files) {
             self.supersede(checksum_of(&files.to_text()));
@@ -170,13 +170,13 @@ impl ConfigCopy {
         self.superseded.drain(..surplus);
     }
 
-    /// Returns whether the configuration was in force, and its transaction therefore committed,
-    /// even if the history here ends before it.
+    /// Returns whether the configuration was active, and its transaction therefore committed, even
+    /// if the history here ends before it.
     pub fn was_in_force(&self, config: &Config) -> bool {
         self.in_force.version == config.version
     }
 
-    /// Compares the files beside zoo.cfg with the copy of an earlier run.
+    /// Compares the files next to zoo.cfg with the copy of an earlier run.
     ///
     /// If this server has left the ensemble by the copy, it starts with the files and needs quorums
     /// of both configurations. Otherwise servers that have left could form an ensemble of their
@@ -237,7 +237,7 @@ mod tests {
         Config::parse(&format!("{}\nversion={version:x}", lines.join("\n"))).unwrap()
     }
 
-    /// What a start knows: the version in force, the one seen, whether the copy has told.
+    /// What a start knows: the active version, the one seen, whether the copy has told.
     fn begin(
         me: i64,
         files: Config,
@@ -338,7 +338,7 @@ mod tests {
         for at in 0..text.len() {
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
-            // The line's end behind the checksum says nothing.
+            // The line's end after the checksum says nothing.
             let is_refused = ConfigCopy::from_str(&String::from_utf8(bytes).unwrap()).is_err();
             assert!(is_refused || at + 1 == text.len(), "{at}");
             assert!(ConfigCopy::from_str(&text[..at]).is_err() || at + 1 == text.len(), "{at}");

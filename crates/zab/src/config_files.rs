@@ -1,16 +1,16 @@
-//! The configuration files beside zoo.cfg, as Java keeps them: `<zoo.cfg>.dynamic.<version>` for
-//! the configuration in force, to which zoo.cfg points, and `<zoo.cfg>.dynamic.next` for a proposed
-//! one. This module says what to write, and the caller writes it.
+//! Plans updates of the dynamic configuration files in ZooKeeper's layout:
+//! `<zoo.cfg>.dynamic.<version>` for the active configuration, to which zoo.cfg points, and
+//! `<zoo.cfg>.dynamic.next` for a pending one. The caller performs the writes.
 
 use crate::config::Config;
 use crate::quorum::Sid;
 
-/// A change of a file beside zoo.cfg, to be made durable before the next.
+/// A change of a file next to zoo.cfg, to be made durable before the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigFileStep {
     /// Replace the file atomically.
     Replace {
-        /// The end of the file's name, behind that of zoo.cfg.
+        /// The end of the file's name, after that of zoo.cfg.
         suffix: String,
         /// The text.
         text: String,
@@ -18,7 +18,7 @@ pub enum ConfigFileStep {
     /// Let zoo.cfg name this file as its `dynamicConfigFile`, and remove from zoo.cfg what the file
     /// contains.
     Point {
-        /// The end of the file's name, behind that of zoo.cfg.
+        /// The end of the file's name, after that of zoo.cfg.
         suffix: String,
         /// Whether the file contains this server's client port.
         has_client_port: bool,
@@ -39,7 +39,7 @@ impl DynamicConfigFiles {
     /// The end of the name for the proposed configuration.
     pub const NEXT: &str = ".dynamic.next";
 
-    /// Notes what the files hold at the start. Returns what to do first.
+    /// Records what the files hold at the start. Returns what to do first.
     pub fn new(
         me: Sid,
         in_force: &Config,
@@ -56,7 +56,7 @@ impl DynamicConfigFiles {
         )
     }
 
-    /// Notes a proposed configuration. If it is the one in force, an earlier proposal has failed.
+    /// Records a proposed configuration. If it is the active one, an earlier proposal has failed.
     pub fn propose(&mut self, config: &Config) -> ConfigFileStep {
         self.last_seen = config.version;
         match config.version <= self.in_force {
@@ -68,8 +68,8 @@ impl DynamicConfigFiles {
         }
     }
 
-    /// Returns how to record that a configuration is in force. Call
-    /// [`DynamicConfigFiles::activated`] when it is done.
+    /// Returns how to record that a configuration is active. Call [`DynamicConfigFiles::activated`]
+    /// when it is done.
     pub fn activate(&self, config: &Config) -> [ConfigFileStep; 2] {
         let suffix = format!(".dynamic.{:x}", config.version);
         let has_client_port =
@@ -80,14 +80,14 @@ impl DynamicConfigFiles {
         ]
     }
 
-    /// Notes that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains to
-    /// do.
+    /// Records that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains
+    /// to do.
     pub fn activated(&mut self, config: &Config) -> Option<ConfigFileStep> {
         self.in_force = config.version;
         (self.last_seen <= self.in_force).then_some(ConfigFileStep::ForgetNext)
     }
 
-    /// Returns the version in the name of a dynamic file: the hexadecimal number behind the last
+    /// Returns the version in the name of a dynamic file: the hexadecimal number after the last
     /// dot, or 0.
     pub fn version_of(dynamic_file: &str) -> u64 {
         let version = dynamic_file
@@ -97,7 +97,7 @@ impl DynamicConfigFiles {
     }
 }
 
-/// Returns the text with its lines in Java's order. The file of a configuration in force has the
+/// Returns the text with its lines in Java's order. The file of an active configuration has the
 /// version in its name only.
 fn sorted(config: &Config, with_version: bool) -> String {
     let text = config.to_text();

@@ -1,12 +1,11 @@
-//! Fast leader election of one server: from notifications to the vote that a quorum shares.
+//! Fast leader election: exchanges notifications until a quorum agrees on a vote.
 //!
-//! The rules are Java's, since its servers vote with ours. A decision is only a vote: whether the
-//! elected leader can lead depends on who follows it, and a server that cannot go on comes back
-//! here.
+//! The rules are those of ZooKeeper's `FastLeaderElection`, so that mixed ensembles work. Winning
+//! does not establish a leader: it still needs a quorum of followers, or the election restarts.
 //!
-//! Servers of ours shorten the wait for better votes, which Java's do not notice. The candidate
-//! decides as soon as every connected voter agrees, and says that it leads; the others decide when
-//! they hear that. The wait only serves a better choice, never safety.
+//! Oxkeeper shortens the final wait for better votes in a compatible way. The candidate decides as
+//! soon as every connected voter agrees and announces LEADING; the others decide when they receive
+//! that. The wait only improves the choice and is not needed for safety.
 
 mod decision;
 #[cfg(test)]
@@ -46,12 +45,12 @@ impl Default for ElectionOptions {
     }
 }
 
-/// What a server offers as a leader, by what its disk holds.
+/// The durable state with which a server stands for election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The last zxid of its log.
     pub zxid: i64,
-    /// The epoch of its history.
+    /// The current epoch.
     pub epoch: i64,
     /// Its history has a gap: it has no vote, cannot be elected, and joins only a leader that a
     /// quorum without it follows (`gap-has-no-vote`).
@@ -102,7 +101,7 @@ enum Phase {
     Idle,
     /// Exchanging votes.
     Voting,
-    /// A quorum shares the proposal, which stands at this time unless a better vote comes in.
+    /// A quorum shares the proposal, which stands at this time unless a better vote arrives.
     Finalizing { until_ms: u64 },
     /// Decided.
     Settled { state: PeerState, vote: Vote },
@@ -114,7 +113,7 @@ pub struct Election {
     me: Sid,
     is_observer: bool,
     options: ElectionOptions,
-    /// The rule of the configuration in force.
+    /// The rule of the active configuration.
     quorum: Quorum,
     /// The rule of a configuration that is proposed and not committed.
     next_quorum: Option<Quorum>,
@@ -135,8 +134,8 @@ pub struct Election {
     /// The round, which grows as long as the process lives.
     round: i64,
     candidate: Candidate,
-    /// The next leader, if the last one has named it. Java's servers hold no election then, so this
-    /// alone decides.
+    /// The next leader, if the last one has named it. ZooKeeper servers hold no election then, so
+    /// this alone decides.
     designated: Option<Sid>,
     /// The server whose vote a new ensemble needs (`founder-takes-part`).
     pub(crate) founder: Option<Sid>,
@@ -153,11 +152,11 @@ pub struct Election {
     offers: BTreeMap<Sid, (i64, i64)>,
     /// The voters that were heard in this election, and whether their histories have a gap.
     heard: BTreeMap<Sid, bool>,
-    /// Leaders whose history lacks what is committed here, and where it ended.
+    /// Leaders that lack transactions committed here, with their last zxids.
     refused: BTreeMap<Sid, i64>,
     pub(crate) unreachable: Unreachable,
-    /// The last leader that has handed over, and its epoch. It says that it leads until its
-    /// followers have hung up.
+    /// The last leader that has transferred leadership, and its epoch. It says that it leads until
+    /// its followers have disconnected.
     departed: Option<(Sid, i64)>,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
@@ -223,7 +222,7 @@ impl Election {
     }
 
     /// Sets the committed configuration and the proposed one, if there is one. If members have
-    /// changed, an election that is on should be started again.
+    /// changed, an election that is in progress should be started again.
     pub fn set_config(&mut self, config: &Config, next: Option<&Config>) {
         self.quorum = config.quorum();
         self.next_quorum = next.filter(|next| next.version > config.version).map(Config::quorum);
@@ -237,7 +236,7 @@ impl Election {
         self.is_observer = is_observer;
     }
 
-    /// Notes whether the connection with a server has ended. A server that was never connected is
+    /// Records whether the connection with a server has ended. A server that was never connected is
     /// not gone: when an ensemble starts, its servers need time to appear.
     pub fn set_gone(&mut self, sid: Sid, gone: bool) {
         if gone {
@@ -265,7 +264,8 @@ impl Election {
         self.designated = leader;
     }
 
-    /// Notes that the leader of an epoch has handed over, so that it is not joined again.
+    /// Records that the leader of an epoch has transferred leadership, so that it is not joined
+    /// again.
     pub fn set_departed(&mut self, leader: Sid, epoch: i64) {
         self.departed = Some((leader, epoch));
     }
@@ -276,7 +276,7 @@ impl Election {
         self.is_urgent = is_urgent;
     }
 
-    /// Notes that a quorum no longer hears this server.
+    /// Records that a quorum no longer hears this server.
     pub fn set_silent(&mut self, sid: Sid) {
         self.silent = Some(sid);
     }
@@ -290,8 +290,8 @@ impl Election {
         self.join_followed();
     }
 
-    /// Begins to lead without votes, since the last leader has handed over to this server. Those
-    /// that it has told so follow as soon as they hear it.
+    /// Begins to lead without votes, since the last leader has transferred leadership to this
+    /// server. Those that it has told so follow as soon as they hear it.
     pub fn succeed(&mut self, now_ms: u64, candidate: Candidate) {
         self.begin_round(now_ms, candidate);
         info!("Skipping the election: leadership was transferred to this server (id {})", self.me);
@@ -315,9 +315,8 @@ impl Election {
         (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
     }
 
-    /// Refuses votes for the leader of the last decision while its history ends where it does: that
-    /// one lacks what is committed here (`committed-stays`). Once it has caught up or is repaired,
-    /// it ends elsewhere.
+    /// Ignores votes for the last elected leader, which lacks transactions committed here
+    /// (`committed-stays`), until its last zxid changes through a sync or a repair.
     pub fn refuse(&mut self) {
         if let Phase::Settled { vote, .. } = self.phase {
             self.refused.insert(vote.leader, vote.zxid);
@@ -349,7 +348,7 @@ impl Election {
         }
     }
 
-    /// Returns what the messages of other servers show to stand in the way of a decision.
+    /// Returns what prevents a decision, judging by the received notifications.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let is_there = |sid: &Sid| !self.gone.contains(sid);
         let refused = self
@@ -382,7 +381,7 @@ impl Election {
         }
     }
 
-    /// Takes a message, without its length.
+    /// Handles a message, without its length.
     ///
     /// # Errors
     /// When it cannot be read; nothing has changed then.
@@ -391,7 +390,7 @@ impl Election {
         Ok(())
     }
 
-    /// Takes a notification.
+    /// Handles a notification.
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
         self.followed.hear(from, &notification);
         self.silent.take_if(|silent| *silent == from);
@@ -452,7 +451,7 @@ impl Election {
         }
     }
 
-    /// Notes that time has passed.
+    /// Records that time has passed.
     pub fn tick(&mut self, now_ms: u64) {
         match self.phase {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.settle(self.proposal),
@@ -524,7 +523,7 @@ impl Election {
         if !self.voters.contains(&from) {
             // An observer, or an unknown server, only wants to know the leader. One that has a
             // leader gets no answer: two servers that answer such messages, as Java's do, write to
-            // each other for ever.
+            // each other forever.
             if notification.state == Some(PeerState::Looking) {
                 self.send(from, self.round);
             }
@@ -546,7 +545,7 @@ impl Election {
         );
         let looks = state == PeerState::Looking;
         if looks {
-            // The vote of a server that leads or follows says less than its history holds.
+            // The vote of a server that leads or follows carries an outdated zxid.
             self.heard.insert(from, notification.zxid == -1);
             self.note_offer(from, &notification);
         }
@@ -577,10 +576,10 @@ impl Election {
 
     /// Tells a voter that its round is over, or that there is a better vote.
     ///
-    /// A server without a vote asks all voters again after the shortest wait instead. A voter learns
-    /// nothing from it and only repeats its answer, so the two would write to each other at the
-    /// speed of the network until the voter has a leader, as Java's servers do. Each answer also
-    /// restarts the wait, so the other voters, which may have a leader, would not be asked.
+    /// A server without a vote asks all voters again after the shortest wait instead. A voter
+    /// learns nothing from it and only repeats its answer, so the two would write to each other at
+    /// the speed of the network until the voter has a leader, as ZooKeeper servers do. Each answer
+    /// also restarts the wait, so the other voters, which may have a leader, would not be asked.
     fn correct(&mut self, voter: Sid) {
         if self.voters.contains(&self.me) {
             self.send(voter, self.round);
@@ -589,7 +588,7 @@ impl Election {
         }
     }
 
-    /// Notes the history that a vote offers. A voter's own offer replaces the known one; what
+    /// Records the history that a vote offers. A voter's own offer replaces the known one; what
     /// others say of it may be older.
     fn note_offer(&mut self, from: Sid, notification: &Notification) {
         let offer = (notification.peer_epoch, notification.zxid);
@@ -612,7 +611,7 @@ impl Election {
                     && !self.is_later(&notification)
                     && !self.is_defection(from, &vote)
                 {
-                    // Java begins the wait anew here. A voter that has missed a vote repeats its
+                    // Java begins the wait again here. A voter that has missed a vote repeats its
                     // own as often as the wait is long while its clients wait, and would keep the
                     // others from ever deciding.
                     self.confirm(from, &notification);
@@ -651,7 +650,7 @@ impl Election {
         }
     }
 
-    /// Takes the vote of a server that is looking for a leader.
+    /// Handles the vote of a server that is looking for a leader.
     fn looking(
         &mut self,
         now_ms: u64,
@@ -681,14 +680,14 @@ impl Election {
         } else if is_for_a_voter && from != self.me && self.rank(&vote) < self.rank(&self.proposal)
         {
             // The sender may have missed the better vote, because it did not look for a leader when
-            // that came in. Java waits until one of the two notifies all again. The order is by
+            // that arrived. Java waits until one of the two notifies all again. The order is by
             // rank, so that of two servers that cannot agree only one answers.
             self.correct(from);
         }
         if !is_for_a_voter {
             // A member named only by the pending configuration proposes no candidate, and ignores
             // votes of earlier rounds. So its round had to be joined; Java does not, and waits
-            // until it begins anew.
+            // until it begins again.
             return;
         }
         self.received.insert(from, vote);
@@ -700,8 +699,8 @@ impl Election {
         }
     }
 
-    /// Takes a vote that is no better while a winning one has to stand: one more server may agree,
-    /// or the leader or the designated one say that it leads.
+    /// Handles a vote that is no better, during the final wait. It may add a supporter, or announce
+    /// that the winner or the designated leader is LEADING.
     fn confirm(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, 0);
         if self.designated == Some(from) && vote.leader == from && vote.state == PeerState::Leading
@@ -721,7 +720,7 @@ impl Election {
         }
     }
 
-    /// Takes the vote of a server that follows or leads.
+    /// Handles the vote of a server that follows or leads.
     fn decided(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, notification.version);
         if self.is_refused(&vote) || self.has_departed(&vote) {

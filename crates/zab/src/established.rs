@@ -1,5 +1,6 @@
-//! Leaders that other servers follow (`serving-quorum-stands`). While zoo.cfg is changed machine by
-//! machine, the servers with the new list could elect a second leader beside the one that serves.
+//! Detects an existing leader from the notifications of its followers (`serving-quorum-stands`).
+//! During a rolling change of zoo.cfg, the servers with the new list could otherwise elect a second
+//! leader.
 
 use crate::config::Config;
 use crate::notification::Notification;
@@ -7,7 +8,7 @@ use crate::quorum::Sid;
 use crate::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
 
-/// The most senders that are remembered: anybody can write to the election port.
+/// Limits the remembered senders, since anyone can connect to the election port.
 const MOST_HEARD: usize = 256;
 
 /// The votes of servers that lead or follow.
@@ -21,7 +22,7 @@ impl Established {
         self.heard.clear();
     }
 
-    /// Notes a notification. Only the configuration of a leader is remembered.
+    /// Records a notification. Only the configuration of a leader is remembered.
     pub fn hear(&mut self, from: Sid, notification: &Notification) {
         let Some(state @ (PeerState::Leading | PeerState::Following)) = notification.state else {
             self.heard.remove(&from);

@@ -1,6 +1,6 @@
-//! An observer master (`observerMasterPort`): a follower that lets observers catch up, forwards
-//! committed transactions to them, and relays their clients' requests to the leader. Observers see
-//! a leader in it, but it decides nothing.
+//! The observer master (`observerMasterPort`): a follower that synchronises observers, forwards
+//! commits to them, and relays their requests to the leader. Observers treat it as their leader,
+//! but it makes no decisions.
 
 use crate::beat::{Beat, Meaning};
 use crate::learner::{CatchUpTarget, Learners, Stage};
@@ -14,7 +14,7 @@ use log::info;
 use oxkeeper_proto::{OpCode, SessionId, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The sender of a request whose answer the leader owes.
+/// The sender of a request that awaits the leader's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     /// This server, for a client of its own.
@@ -23,14 +23,14 @@ enum Origin {
     Observer(LinkId),
 }
 
-/// A question whether a session lives, which the leader has not answered.
+/// A REVALIDATE that the leader has not answered yet.
 struct Revalidation {
     session: SessionId,
     timeout_ms: i32,
     origin: Origin,
 }
 
-/// Returns what an observer master says to observers that take leases.
+/// Returns the lease settings that an observer master sends to its observers.
 fn terms(is_leased: bool, is_stalled: bool) -> Heartbeat {
     Heartbeat {
         grants_leases: is_leased,
@@ -52,8 +52,8 @@ pub(crate) struct Feeding {
     /// the ensemble's connections.
     syncs: VecDeque<Origin>,
     revalidations: VecDeque<Revalidation>,
-    /// How far the last report of each observer reaches. Its sessions go to the leader with this
-    /// server's next report, and this must not arrive before them.
+    /// The last `Reported` message of each observer. It is held back until this server's next
+    /// session report, which includes the observer's sessions and must arrive first.
     ends_of_reports: BTreeMap<Sid, Beat>,
 }
 
@@ -249,12 +249,12 @@ impl Feeding {
         }
     }
 
-    /// Notes that a client of this server has asked for a sync.
+    /// Records that a client of this server has asked for a sync.
     pub fn own_sync(&mut self) {
         self.syncs.push_back(Origin::Own);
     }
 
-    /// Notes that this server has asked whether a session lives.
+    /// Records that this server has asked whether a session is valid.
     pub fn own_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
         self.revalidations.push_back(Revalidation { session, timeout_ms, origin: Origin::Own });
     }

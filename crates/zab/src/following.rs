@@ -1,10 +1,10 @@
-//! The learner's role, for followers and observers. A learner connects and promises the leader's
-//! epoch (`handshake.rs`), takes over its history (`catch_up.rs`), and then logs, acknowledges and
-//! commits what the leader proposes (`broadcast.rs`).
+//! The follower and observer roles. A learner connects and accepts the leader's epoch
+//! (`handshake.rs`), synchronises (`catch_up.rs`), and then logs, acknowledges and commits
+//! proposals (`broadcast.rs`).
 //!
-//! Nothing is committed to the tree before UPTODATE, and nothing acknowledged before it is durable.
-//! So an interrupted catch-up leaves at worst a log that the next leader truncates or
-//! replaces (`staged-until-complete`).
+//! Nothing is applied to the tree before UPTODATE, or acknowledged before it is durable. At worst,
+//! an interrupted sync leaves a log that the next leader truncates or replaces
+//! (`staged-until-complete`).
 
 mod broadcast;
 mod catch_up;
@@ -30,17 +30,17 @@ enum Stage {
     Dialling { attempts: u32, retry_ms: u64 },
     /// FOLLOWERINFO or OBSERVERINFO is sent.
     Registering,
-    /// The promise of the epoch is on its way to the disk.
+    /// The promise of the epoch is being written to disk.
     Accepting { step: u64 },
     /// A new server waits for votes of the voters that it has not heard yet (`newcomer-waits`).
     AwaitingVoters { until_ms: u64, was_outbid: bool },
     /// Waiting for DIFF, TRUNC or SNAP.
     Deciding,
-    /// A snapshot is coming in.
+    /// A snapshot is arriving.
     Receiving { zxid: Zxid },
-    /// Transactions are coming in, until NEWLEADER.
+    /// Transactions are arriving, until NEWLEADER.
     CatchingUp,
-    /// The history is on its way to the disk.
+    /// The history is being written to disk.
     Settling { step: u64 },
     /// NEWLEADER is acknowledged; waiting for UPTODATE.
     Settled,
@@ -67,16 +67,16 @@ pub(crate) struct Following {
     epoch: i64,
     /// When the role began, milliseconds.
     began_ms: u64,
-    /// When the role ends unless something comes in, milliseconds.
+    /// When the role ends unless something arrives, milliseconds.
     deadline_ms: u64,
     /// When the upstream was heard last, milliseconds.
     heard_ms: u64,
-    /// What the upstream has said last about leases and hand-overs, from UPTODATE on.
+    /// What the upstream has said last about leases and leadership transfers, from UPTODATE on.
     terms: Heartbeat,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
-    /// The last transaction whose digest is not that of the tree, the difference, and how many in a
-    /// row had the same one.
+    /// The last digest mismatch: its zxid, the difference, and how many consecutive transactions
+    /// had that difference.
     suspect: Option<(Zxid, u64, u32)>,
     /// The upstream is an Oxkeeper server.
     is_upstream_ours: bool,
@@ -86,13 +86,13 @@ pub(crate) struct Following {
     is_upstream_established: bool,
     /// The upstream continues this server's history, and does not replace it.
     is_continued: bool,
-    /// Only a snapshot will do: the history is another one, or the log does not reach back to where
+    /// A snapshot is required: the history is another one, or the log does not reach back to where
     /// it must be truncated.
     wants_snapshot: bool,
     /// The first transaction of the epoch of the last committed one here. It is noted before the
     /// catch-up, since a snapshot replaces the list of these.
     begin: Option<Milestone>,
-    /// The first transactions of the epochs of the snapshot that is coming in.
+    /// The first transactions of the epochs of the snapshot that is arriving.
     begins: Begins,
     /// The end of the history in ACKEPOCH.
     reported: Zxid,
@@ -203,7 +203,7 @@ impl Following {
         self.leader
     }
 
-    /// Whether the leader may hand over to this server.
+    /// Whether the leader may transfer leadership to this server.
     pub fn may_lead_next(&self) -> bool {
         (self.terms.hands_over || self.terms.is_frequent) && !self.is_observer
     }
@@ -227,12 +227,12 @@ impl Following {
         self.feeding.as_ref()
     }
 
-    /// Notes that a client of this server has asked for a sync.
+    /// Records that a client of this server has asked for a sync.
     pub fn own_sync(&mut self) {
         self.feed(Feeding::own_sync);
     }
 
-    /// Notes that this server has asked whether a session lives.
+    /// Records that this server has asked whether a session is valid.
     pub fn own_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
         self.feed(|feeding| feeding.own_revalidation(session, timeout_ms));
     }
@@ -308,7 +308,7 @@ impl Following {
         Ok(())
     }
 
-    /// Calls a method of [`Feeding`] if this server feeds observers.
+    /// Calls a method of [`Feeding`] if this server is an observer master.
     fn feed(&mut self, with: impl FnOnce(&mut Feeding)) {
         if let Some(feeding) = &mut self.feeding {
             with(feeding);
@@ -342,7 +342,7 @@ impl Following {
         self.heard_ms = now_ms;
     }
 
-    /// Goes on when the disk has carried out a step.
+    /// Continues when the disk has executed a step.
     fn done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
         match self.stage {
             Stage::Accepting { step: awaited } if awaited <= step => self.promise(now_ms, shared),

@@ -1,8 +1,8 @@
-//! What memory holds of a server's history: the proposals that are not committed, and the last
-//! committed transactions.
+//! The in-memory end of the transaction log: uncommitted proposals, and recent commits for
+//! synchronising learners.
 //!
-//! The history survives changes of role. The log on disk belongs to the owner of the files, who
-//! carries out [`Output::Append`] and [`DiskStep::Truncate`].
+//! It survives role changes. The storage layer maintains the log on disk by executing
+//! [`Output::Append`] and [`DiskStep::Truncate`].
 
 use crate::output::{DiskStep, Output};
 use bytes::Bytes;
@@ -18,12 +18,12 @@ pub(crate) struct End {
     pub begins: Begins,
 }
 
-/// Looks up a zxid in memory.
+/// The result of looking up a zxid in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lookup {
     /// The history has a transaction with this mark.
     At(Mark),
-    /// The history lacks it and goes on behind it.
+    /// The history lacks it and continues after it.
     Absent,
     /// The history ends before it.
     Beyond,
@@ -106,7 +106,7 @@ impl History {
         self.tail.front().map(|(zxid, _)| *zxid)
     }
 
-    /// The transactions behind a zxid that are not committed.
+    /// The transactions after a zxid that are not committed.
     pub fn tail_after(&self, zxid: Zxid) -> impl Iterator<Item = &(Zxid, Bytes)> {
         self.tail.range(self.tail.partition_point(|(z, _)| *z <= zxid)..)
     }
@@ -172,7 +172,7 @@ impl History {
         self.is_settled = true;
     }
 
-    /// Ends that with the role: commits of the next one are not final before [`History::settle`].
+    /// Marks commits as provisional again when the role ends, until the next [`History::settle`].
     pub fn unsettle(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
         if std::mem::take(&mut self.is_settled) {
@@ -195,8 +195,8 @@ impl History {
     }
 
     /// Returns whether a zxid may follow the last one: as its successor, or as the first of a later
-    /// epoch (`successor-is-next`). A standalone Java server that counts past the end of an epoch
-    /// makes a transaction with counter 0.
+    /// epoch (`successor-is-next`). A standalone ZooKeeper server that counts past the end of an
+    /// epoch makes a transaction with counter 0.
     pub fn is_next(&self, zxid: Zxid) -> bool {
         zxid.0 > self.last_logged.0
             && (zxid.0 == self.last_logged.0.wrapping_add(1)
@@ -209,7 +209,7 @@ impl History {
         outputs.push_back(Output::Append { zxid, payload });
     }
 
-    /// Notes a transaction that the caller gives to the log.
+    /// Records a transaction that the caller gives to the log.
     #[inline]
     pub fn add(&mut self, zxid: Zxid, payload: Bytes) {
         debug_assert!(zxid > self.last_logged);
@@ -218,13 +218,13 @@ impl History {
         self.tail.push_back((zxid, payload));
     }
 
-    /// Notes that the log is durable up to a zxid. Reports about transactions that were truncated
+    /// Records that the log is durable up to a zxid. Reports about transactions that were truncated
     /// since are ignored.
     pub fn note_durable(&mut self, through: Zxid) {
         self.durable = self.durable.max(through.min(self.last_logged));
     }
 
-    /// Notes that the whole log is durable.
+    /// Records that the whole log is durable.
     pub fn note_all_durable(&mut self) {
         self.durable = self.last_logged;
     }
@@ -272,7 +272,7 @@ impl History {
         }
     }
 
-    /// Truncates the history behind a transaction.
+    /// Truncates the history after a transaction.
     pub fn truncate(&mut self, to: Milestone, outputs: &mut VecDeque<Output>) {
         self.cut(to.zxid);
         outputs.push_back(Output::Disk(DiskStep::Truncate(to)));
@@ -290,7 +290,7 @@ impl History {
         self.begins.cut(zxid);
         self.last_logged = zxid;
         self.last_committed = self.last_committed.min(zxid);
-        // `roles-do-not-overlap`: what is appended behind the cut may have zxids that were durable
+        // `roles-do-not-overlap`: what is appended after the cut may have zxids that were durable
         // before. It must not be acknowledged until the disk reports it again.
         if !mutant!(StaleReportCounts) {
             self.durable = self.durable.min(zxid);
@@ -299,7 +299,7 @@ impl History {
 
     /// Replaces the history by a snapshot of this zxid.
     pub fn install(&mut self, zxid: Zxid, mut begins: Begins, outputs: &mut VecDeque<Output>) {
-        // The leader also sends the epochs of the transactions behind the snapshot.
+        // The leader also sends the epochs of the transactions after the snapshot.
         begins.cut(zxid);
         self.reset(&End { at: Milestone { zxid, mark: Mark::UNKNOWN }, begins });
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));

@@ -1,13 +1,12 @@
-//! What a peer is told ([`Input`]), and how links with other servers are named.
+//! The events that drive a peer ([`Input`]), and the ids of its quorum connections.
 
 use crate::packet::Packet;
 use crate::quorum::Sid;
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 
-/// The number of a link between a learner and its leader or observer master; never used twice. The
-/// owner of the sockets numbers the links that come in, and [`crate::PeerStep::Dial`] those that go
-/// out.
+/// The id of a link between a learner and its leader or observer master; never used twice. The
+/// network layer numbers the incoming links, and [`crate::PeerStep::Dial`] those that go out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -34,7 +33,7 @@ pub enum SyncOrigin {
     Local(u64),
 }
 
-/// What a leader does after it has handed over.
+/// What a leader does after it has transferred leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
     /// It follows the next leader.
@@ -45,7 +44,7 @@ pub enum Departure {
     Stop,
 }
 
-/// Something that has happened.
+/// An event for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// A transaction was prepared under [`crate::Peer::next_zxid`]. Only for an established leader.
@@ -78,7 +77,7 @@ pub enum Input {
         /// Whether the connection is open.
         is_up: bool,
     },
-    /// An election message came in.
+    /// An election message arrived.
     Notification {
         /// The sender.
         from: Sid,
@@ -90,7 +89,7 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// A packet came in.
+    /// A packet arrived.
     Packet {
         /// The link.
         link: LinkId,
@@ -103,12 +102,12 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// The body behind a SNAP packet has come in whole.
+    /// The body after a SNAP packet has arrived whole.
     SnapshotReceived {
         /// The link.
         link: LinkId,
     },
-    /// A part of a snapshot's body came in, or a part of a [`crate::PeerStep::Synchronise`] went
+    /// A part of a snapshot's body arrived, or a part of a [`crate::PeerStep::Synchronise`] went
     /// out, so the other side is alive. Needed once every quarter of `tickTime`, and when a dial
     /// has connected and begins its TLS or SASL handshake.
     Progress {
@@ -116,15 +115,15 @@ pub enum Input {
         link: LinkId,
     },
     /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back so far. Nothing
-    /// has changed, and only barriers are carried out before [`crate::DiskStep::Resume`]. The tree
+    /// has changed, and only barriers are executed before [`crate::DiskStep::Resume`]. The tree
     /// must be rebuilt from the whole log, as at a start.
     CutRefused,
     /// The tree has another digest than the leader announced with this committed transaction.
     Diverged {
         /// The transaction.
         zxid: Zxid,
-        /// Difference of the two digests. That of a wrong tree stays the same while the wrong nodes
-        /// do.
+        /// The difference of the two digests. For a diverged tree it is constant until the affected
+        /// znodes change.
         by: u64,
     },
     /// Asks an established leader to answer when everything that was proposed so far is committed
@@ -145,7 +144,7 @@ pub enum Input {
     /// Whether this server is about to stop or reload. It is not named as a successor meanwhile.
     Stopping(bool),
     /// What the oracle of an ensemble of two says (`oraclePath`; the file begins with `1` for yes):
-    /// whether one server may go on alone. Given whenever the answer may have changed.
+    /// whether one server may continue alone. Given whenever the answer may have changed.
     Oracle {
         /// The answer; `None` without an oracle.
         says: Option<bool>,

@@ -1,10 +1,9 @@
-//! The leader's role. It agrees on a new epoch with a quorum and lets its learners catch up
-//! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers syncs
-//! (`syncs.rs`), and may hand over (`hand_over.rs`).
+//! The leader role. It agrees on a new epoch with a quorum and synchronises its learners
+//! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers `sync`
+//! (`syncs.rs`), and may transfer leadership (`hand_over.rs`).
 //!
-//! The leader acknowledges its own log by [`Input::LogSynced`] only, so nothing is committed that
-//! is not durable on a quorum. A standalone server is a leader that is established from the start
-//! and has neither learners nor timers.
+//! The leader counts its own ACK only after [`Input::LogSynced`], so every commit is durable on a
+//! quorum. A standalone server is a leader that starts established and has no learners or timers.
 
 mod broadcast;
 mod epoch;
@@ -37,8 +36,8 @@ enum Phase {
     Discovery,
     /// Waiting until a quorum has promised the new epoch, the leader among them.
     Promises,
-    /// Waiting until a quorum has caught up. `own_step`: the leader's own epoch file is on its
-    /// way to the disk.
+    /// Waiting until a quorum has caught up. `own_step`: the leader's own epoch file is being
+    /// written to disk.
     CatchingUp { own_step: Option<u64> },
     /// Proposing and committing transactions.
     Established,
@@ -65,9 +64,9 @@ pub(crate) struct Leading {
     syncs: PendingSyncs,
     /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
     reconfiguration: Option<Reconfiguration>,
-    /// The configuration in force names another leader, so this one commits nothing more.
+    /// The active configuration names another leader, so this one commits nothing more.
     is_deposed: bool,
-    /// The oracle has let this leader go on without the other of two voters.
+    /// The oracle has let this leader continue without the other of two voters.
     is_granted: bool,
     /// When the server was elected, milliseconds.
     elected_ms: u64,
@@ -149,7 +148,7 @@ impl Leading {
         self.phase == Phase::Established
     }
 
-    /// Returns whether the server stands alone, and is not about to stop.
+    /// Returns whether the server is standalone and not shutting down.
     #[inline]
     pub fn is_undisturbed(&self) -> bool {
         self.is_standalone && self.hand_over.is_none()
@@ -173,8 +172,8 @@ impl Leading {
         self.last_proposed
     }
 
-    /// Returns the zxid of the next proposal. Behind the last counter of an epoch a standalone
-    /// server goes on with counter 1 of the next one, since counter 0 is never a transaction; a
+    /// Returns the zxid of the next proposal. After the last counter of an epoch a standalone
+    /// server continues with counter 1 of the next one, since counter 0 is never a transaction; a
     /// member asks for a new epoch instead.
     pub fn next_zxid(&self) -> Zxid {
         match self.last_proposed.counter() {
@@ -203,7 +202,7 @@ impl Leading {
         self.learners.find(link).map_or(link, |at| self.learners[at].first_link)
     }
 
-    /// Returns the number of the member at the other end of `link`.
+    /// Returns the id of the member at the other end of `link`.
     pub fn learner(&self, link: LinkId) -> Option<Sid> {
         self.learners.find(link).map(|at| self.learners[at].sid)
     }
@@ -301,7 +300,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether the oracle lets this leader go on alone. A grant that was taken back no
+    /// Returns whether the oracle lets this leader continue alone. A grant that was taken back no
     /// longer counts.
     fn is_granted(&self, shared: &Shared) -> bool {
         self.is_granted && shared.oracle == Some(true)
@@ -339,8 +338,8 @@ impl Leading {
             (Stage::Informed, PacketKind::ACKEPOCH) => {
                 return self.promised(now_ms, shared, at, &packet);
             }
-            // A Java follower may acknowledge the transactions of its catch-up before
-            // it answers NEWLEADER.
+            // A ZooKeeper follower may acknowledge the transactions of its catch-up before it
+            // answers NEWLEADER.
             (Stage::CatchingUp, PacketKind::ACK)
                 if epoch_of(packet.zxid) <= self.epoch
                     && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}

@@ -1,8 +1,8 @@
-//! The links with learners, as a leader and an observer master have them: handshake,
-//! catch-up and time limits.
+//! Per-learner state on a leader or observer master, like ZooKeeper's `LearnerHandler`: handshake,
+//! synchronisation and timeouts.
 //!
-//! Both roles take a learner through the same stages. Only a leader lets it wait for a new epoch
-//! ([`Stage::Registered`]) and tracks what it acknowledges.
+//! Both roles take a learner through the same stages. Only a leader makes it wait for a new epoch
+//! ([`Stage::Registered`]) and tracks its ACKs.
 
 use crate::catch_up::{self, Source};
 use crate::leading::Standstill;
@@ -32,8 +32,7 @@ pub(crate) enum Stage {
     Informed,
     /// The learner has promised the epoch, and waits for its catch-up.
     Promised,
-    /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow behind
-    /// them.
+    /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow them.
     CatchingUp,
     /// NEWLEADER is acknowledged.
     CaughtUp,
@@ -54,7 +53,7 @@ pub(crate) struct Learner {
     pub is_ours: bool,
     /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
     pub is_3_4: bool,
-    /// What it has said about its history; Java's servers say nothing.
+    /// What it has said about its history; ZooKeeper servers say nothing.
     pub past: Option<Past>,
     /// It holds a lease if the leader grants one.
     pub takes_leases: bool,
@@ -121,12 +120,12 @@ impl Learner {
         self.stage >= Stage::CatchingUp
     }
 
-    /// Notes that something has come in on its link.
+    /// Records that something has arrived on its link.
     pub fn heard(&mut self, now_ms: u64) {
         self.heard_ms = now_ms;
     }
 
-    /// When something has come in last.
+    /// When something last arrived.
     pub fn heard_ms(&self) -> u64 {
         self.heard_ms
     }
@@ -136,8 +135,8 @@ impl Learner {
         self.durable.max(self.caught_up_to) >= zxid
     }
 
-    /// When its link is closed unless something comes in. A learner that waits for its leader may
-    /// be silent.
+    /// When its link is closed unless something arrives. A learner that waits for its leader may be
+    /// silent.
     fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
         let limit = match self.stage {
             Stage::Registered | Stage::Promised => return None,
@@ -149,7 +148,7 @@ impl Learner {
 }
 
 /// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and
-/// one behind it.
+/// one after it.
 #[derive(Default)]
 pub(crate) struct Unacknowledged {
     /// The zxid and when it was sent, milliseconds.
@@ -164,7 +163,7 @@ impl Unacknowledged {
         slot.get_or_insert((zxid, now_ms));
     }
 
-    /// Begins to count the time anew: until now the follower was busy with its catch-up.
+    /// Begins to count the time again: until now the follower was busy with its catch-up.
     pub fn restart(&mut self, now_ms: u64) {
         self.oldest.iter_mut().chain(&mut self.next).for_each(|(_, sent_ms)| *sent_ms = now_ms);
     }
@@ -233,7 +232,7 @@ impl Pings {
     }
 }
 
-/// What a learner is brought to.
+/// The state to which a learner is synchronised.
 pub(crate) struct CatchUpTarget {
     /// The epoch in NEWLEADER.
     pub epoch: i64,
@@ -247,7 +246,7 @@ pub(crate) struct CatchUpTarget {
 #[derive(Default)]
 pub(crate) struct Learners {
     list: Vec<Learner>,
-    /// The number of learners that had no server number.
+    /// The number of learners that had no server id.
     nameless: i64,
 }
 
@@ -286,8 +285,8 @@ impl Learners {
         self.list.iter().map(|learner| learner.link)
     }
 
-    /// Describes the learners that have said who they are; from this stage on they count as caught
-    /// up.
+    /// Describes the learners that have identified themselves; from this stage on they count as
+    /// caught up.
     pub fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
         self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
             LearnerView {
@@ -319,7 +318,7 @@ impl Learners {
         self.close(shared, at, &reason);
     }
 
-    /// Closes the links on which nothing has come in for too long.
+    /// Closes the links on which nothing has arrived for too long.
     pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
         while let Some(at) = self
             .list
@@ -335,7 +334,7 @@ impl Learners {
         self.list.iter().filter_map(|learner| learner.silence_ends_ms(shared)).min()
     }
 
-    /// Takes FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link
+    /// Handles FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link
     /// closed.
     pub fn register(
         &mut self,
@@ -366,7 +365,7 @@ impl Learners {
         true
     }
 
-    /// Returns the learner's number, or a new negative one if it has none.
+    /// Returns the learner's id, or a new negative one if it has none.
     ///
     /// # Errors
     /// Why it is refused.

@@ -1,18 +1,20 @@
-//! A member's lease on the sessions of its clients (`told-before-expiry`).
+//! The lease that permits a server to answer its clients. It ensures that a client is disconnected
+//! before its session expires (`told-before-expiry`).
 //!
-//! The lease has a *base*: a moment on the member's own clock, before which no leader, present or
-//! future, begins to count the timeout of a session whose client is active here. Three deadlines
-//! follow from the base and a session's timeout T:
+//! A lease runs from its *base*, a time on this server's clock that each renewal advances. For a
+//! client that is active here, no current or future leader starts counting the session timeout T
+//! before the base. If renewals stop, three deadlines follow:
 //!
-//! | from the base | what happens | why |
-//! |---|---|---|
-//! | T/3 | the member sends the client nothing more | a client gives up 2T/3 after the last byte, even if no close reaches it |
-//! | 2T/3 | the member closes the connection | some clients have no deadline while they send |
-//! | T | the session may expire | |
+//! - After T/3 the server stops sending to the client. A client disconnects 2T/3 after the last
+//!   byte it received, even if the close never reaches it.
+//! - After 2T/3 the server closes the connection, because some clients have no timeout while they
+//!   send.
+//! - After T the session may expire.
 //!
-//! Even a healthy base is up to two round trips and two beats old, which can be more than a third
-//! of a short timeout. So the first deadline is at least [`LEAST_ANSWER_MS`], and the other two
-//! move by as much. That minimum is a constant, so that members need not agree on it.
+//! Even on a healthy server the base is up to two round trips and two heartbeats old, which can
+//! exceed a third of a short timeout. The first deadline is therefore at least [`LEAST_ANSWER_MS`],
+//! and the other two shift by the same amount. That minimum is a constant, so that servers need not
+//! negotiate it.
 
 use crate::silence::HEARTBEAT_MS;
 use std::ops::Range;
@@ -20,8 +22,8 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
-/// Every client is answered for at least so long from the base, milliseconds. It covers round trips
-/// of 400 ms.
+/// The minimum time after the base during which clients are answered. It allows for round trips of
+/// 400 ms.
 pub const LEAST_ANSWER_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
@@ -104,14 +106,14 @@ impl Lease {
     }
 }
 
-/// What a leader knows of the members at which the client of one session may be active.
+/// The leader's record of which servers may be serving the client of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Whereabouts {
-    /// One bit for each member that has spoken for the session in this term. Members may share a
-    /// bit, which only delays an expiry.
+    /// One bit for each learner that has reported the session to this leader. Learners may share a
+    /// bit, which can only delay the expiry.
     pub(crate) members: u64,
-    /// A member that has reported through this time without naming the session again has not heard
-    /// its client for 2T/3. That client has given up its connection.
+    /// The last activity plus two thirds of the session timeout. If a learner's reports reach this
+    /// time without listing the session again, the client has dropped that connection.
     pub(crate) silent_ms: u64,
     /// The longest timeout that a connection of the session has had in this term.
     pub(crate) timeout_ms: u64,
@@ -127,8 +129,7 @@ impl Whereabouts {
         (was_connected && closed_ms <= outage_ms.end + 4 * HEARTBEAT_MS).then_some(self.timeout_ms)
     }
 
-    /// Notes a sign of life of the session, through the link with a learner or at the leader
-    /// itself.
+    /// Records activity of the session, seen by the learner `through` or by the leader itself.
     #[inline]
     pub fn heard(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
         self.members |= through.map_or(0, member_bit);

@@ -1,12 +1,23 @@
-//! Consensus: how transactions are ordered and committed.
+//! Zab, ZooKeeper's consensus protocol, as a state machine without I/O.
 //!
-//! This crate does not know what a transaction does to the tree. It looks into one for two reasons:
-//! it hashes the header to tell histories apart ([`oxkeeper_proto::Mark`]), and it decodes a
-//! `reconfig`, since that changes the quorums as soon as it is proposed.
+//! [`Peer`] represents one server. It elects a leader, synchronises and broadcasts;
+//! `docs/internals/consensus.md` describes the roles and lists the invariants that comments cite by
+//! name. A standalone server is the leader of an ensemble of one.
 //!
-//! [`Peer`] is the state machine of one server. It elects a leader, leads or learns, and
-//! broadcasts; `docs/internals/consensus.md` describes the roles and names the rules. A standalone
-//! server is the leader of an ensemble of one.
+//! Transactions are mostly opaque here. The crate hashes their headers, and decodes a `reconfig`
+//! because it changes the quorums as soon as it is proposed.
+//!
+//! # Terms
+//!
+//! - *History*: the sequence of transactions that a server has. Its *tail* is logged but not
+//!   committed.
+//! - *Mark*: the hash of a transaction header ([`oxkeeper_proto::Mark`]). It distinguishes
+//!   transactions with the same zxid.
+//! - *Promise*: storing a leader's epoch in `acceptedEpoch` and replying with ACKEPOCH.
+//! - *Catch-up*: the synchronisation of a learner by DIFF, TRUNC or SNAP.
+//! - *Link*: the connection between a learner and its *upstream*, the leader or an observer
+//!   master.
+//! - *Established*: a leader whose NEWLEADER a quorum has acknowledged.
 
 #![forbid(unsafe_code)]
 

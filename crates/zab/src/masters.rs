@@ -1,5 +1,5 @@
-//! The choice of the observer master that an observer connects to: the voters in random order, one
-//! after the other, except for the leader, which takes observers on its quorum port.
+//! Chooses the observer master that an observer connects to. The followers are tried in random
+//! order; the leader's quorum port is the last resort.
 
 use crate::following::Upstream;
 use crate::input::LearnerPort;
@@ -20,7 +20,7 @@ pub(crate) struct Masters {
 
 impl Masters {
     /// Returns the next server to connect to. When all masters have failed it is the leader: Java
-    /// never tries it, and stays outside as long as no follower has the port open.
+    /// never tries it, and cannot join as long as no follower has the port open.
     pub fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
         if self.order.len() != shared.quorum.voters().len()
             || !self.order.iter().all(|sid| shared.quorum.is_voter(*sid))
@@ -48,7 +48,7 @@ impl Masters {
         }
     }
 
-    /// Notes that the last attempt has succeeded.
+    /// Records that the last attempt has succeeded.
     pub fn found(&mut self) {
         self.failed = 0;
     }

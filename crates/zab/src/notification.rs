@@ -1,8 +1,6 @@
-//! The messages of the election port: one that opens a connection, and the notifications behind it,
-//! each with its length.
+//! The wire format of the election port: an initial message, then length-prefixed notifications.
 //!
-//! Anybody can connect here, so the decoders never panic, and the limits below bound what they
-//! keep.
+//! Anyone can connect to this port, so the decoders never panic and limit what they allocate.
 
 use crate::config::{Config, ConfigError, HostPort};
 use crate::packet::OURS;
@@ -15,7 +13,7 @@ use oxkeeper_proto::java_string;
 pub const MAX_MESSAGE_BYTES: usize = 512 * 1024;
 /// The longest list of addresses in the opening message.
 pub const MAX_ADDRESS_BYTES: usize = 2048;
-/// The number in place of one for servers that have none. The accepting server invents one.
+/// The placeholder id of a server without one. The accepting server assigns it an id.
 pub const ANONYMOUS: Sid = Sid(i64::MAX);
 
 /// The opening message with one address.
@@ -110,9 +108,9 @@ pub fn encode_notification(
     message.freeze()
 }
 
-/// Says that the sender does not hear a leader. It stands behind the configuration in a
-/// notification, where neither Java nor an Oxkeeper without this extension reads, so they take the
-/// message for the sender's vote.
+/// Reports that the sender gets no heartbeats from a leader. It is appended after the configuration
+/// in a notification. ZooKeeper and older Oxkeeper versions ignore those bytes and see an ordinary
+/// vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The leader's epoch.
@@ -146,7 +144,7 @@ impl Doubt {
 /// The message that opens a connection to the election port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opening {
-    /// The number of the connecting server.
+    /// The id of the connecting server.
     pub sid: Sid,
     /// The addresses of its own election port; none from servers before 3.5.
     pub addresses: Vec<HostPort>,
@@ -243,7 +241,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    /// What a Java server sent; `capture.py` beside it wrote it.
+    /// What a ZooKeeper server sent; `capture.py` beside it wrote it.
     const JAVA_NOTIFICATION: &[u8] = include_bytes!("../tests/vectors/notification.bin");
     const JAVA_OPENING: &[u8] = include_bytes!("../tests/vectors/opening.bin");
 
@@ -326,7 +324,7 @@ mod tests {
         assert_eq!(read.state, None);
         let read = with(&|message| message[44] = 0xff).unwrap();
         assert!(read.config.unwrap().is_err());
-        // What stands behind the configuration is left alone.
+        // What stands after the configuration is left alone.
         assert!(with(&|message| message.extend([1, 2, 3])).unwrap().config.unwrap().is_ok());
     }
 

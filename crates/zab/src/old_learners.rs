@@ -83,7 +83,7 @@ impl FailingLearners {
         }
     }
 
-    /// Notes a new election connection. A learner keeps that open while its catch-ups fail.
+    /// Records a new election connection. A learner keeps that open while its catch-ups fail.
     pub fn note_reconnect(&mut self, sid: Sid) {
         self.0.entry(sid).and_modify(|failures| failures.has_reconnected = true);
     }

@@ -1,4 +1,4 @@
-//! What a peer is started with: its options, and what its disk holds.
+//! The inputs for starting a peer: its options and the state recovered from disk.
 
 use crate::config::Config;
 use crate::quorum::Sid;
@@ -8,7 +8,7 @@ use oxkeeper_proto::{Begins, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
 /// The options of a peer. Those in parentheses are ZooKeeper's names.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
-    /// The server's number (`myid`).
+    /// The server's id (`myid`).
     pub me: Sid,
     /// The role if the configuration does not name this server: an observer, or else a follower.
     pub is_observer: bool,
@@ -39,7 +39,7 @@ pub struct PeerOptions {
     /// The longest further delay before it connects again (`zookeeper.observer.reconnectDelayMs`),
     /// milliseconds.
     pub reconnect_delay_ms: u64,
-    /// `observerMasterPort` is set: a follower feeds observers there, and an observer connects to
+    /// `observerMasterPort` is set: a follower serves observers there, and an observer connects to
     /// followers.
     pub observer_masters: bool,
     /// The pause between two attempts to connect to the leader
@@ -75,12 +75,12 @@ pub struct PeerOptions {
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
     pub multi_address_enabled: bool,
-    /// The writes of ClickHouse Keeper's dialect that this server carries out if it leads, and
-    /// relays if it feeds observers.
+    /// The writes of the ClickHouse Keeper extensions that this server executes if it leads, and
+    /// relays if it is an observer master.
     pub keeper_features: Features,
     /// `oxkeeper.compatibleWith`.
     pub compatible_with: Option<ZooKeeperVersion>,
-    /// The last proposed configuration, if it is later than the one in force.
+    /// The last proposed configuration, if it is later than the active one.
     pub last_seen: Option<Box<Config>>,
 }
 
@@ -136,7 +136,7 @@ pub struct Durable {
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing (`newcomer-waits`).
     pub is_counted: bool,
-    /// The tree is not what the history makes, because a log is missing or digests disagree. Only a
+    /// The tree does not match the history, because a log is missing or digests differ. Only a
     /// snapshot repairs it.
     pub has_diverged: bool,
     /// The mark of the last transaction.
@@ -148,8 +148,7 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// Takes the vote from a member whose replayed tree has another digest than the last
-    /// transaction announces, and lets it ask for a snapshot.
+    /// Handles a digest mismatch after recovery: the server may not vote, and requests a snapshot.
     pub fn distrust_tree(&mut self) {
         (self.has_diverged, self.standing) = (true, Standing::Gap);
     }

@@ -1,7 +1,7 @@
-//! What a peer asks for, grouped by who carries it out.
+//! The actions that a peer requests, grouped by the component that executes them.
 //!
-//! [`DiskStep`], [`PeerStep`] and [`ConfigStep`] reach the owners of files and connections as they
-//! are, so a new one needs no code in between. [`RoleChange`] and [`ClientEvent`] end at the state
+//! [`DiskStep`], [`PeerStep`] and [`ConfigStep`] are passed unchanged to the storage and network
+//! layers, so a new variant needs no glue code. [`RoleChange`] and [`ClientEvent`] go to the state
 //! machine that serves clients.
 
 use crate::catch_up::SyncJob;
@@ -23,9 +23,9 @@ pub enum Output {
         /// Its bytes.
         payload: Bytes,
     },
-    /// For the owner of the files.
+    /// For the storage layer.
     Disk(DiskStep),
-    /// For the owner of the connections between servers.
+    /// For the network layer.
     Peer(PeerStep),
     /// For the owners of both.
     Config(ConfigStep),
@@ -55,12 +55,12 @@ pub enum DiskStep {
     /// Write this epoch into `currentEpoch.tmp`, before the first record of the epoch. A restart
     /// that finds such a record makes it the current epoch.
     AnnounceEpoch(i64),
-    /// Write this epoch into `currentEpoch`. An installed snapshot and the transactions behind it
+    /// Write this epoch into `currentEpoch`. An installed snapshot and the transactions after it
     /// replace the old history.
     CommitEpoch(i64),
-    /// Truncate the log behind this transaction, and rebuild the tree if it is ahead of it.
-    /// Answered by [`crate::Input::CutRefused`] if the log does not reach back so far, or has
-    /// another transaction there.
+    /// Truncate the log after this transaction, and rebuild the tree if it is ahead of it. Answered
+    /// by [`crate::Input::CutRefused`] if the log does not reach back so far, or has another
+    /// transaction there.
     Truncate(Milestone),
     /// Load the received snapshot of this zxid as the tree; a restart still finds the old history
     /// until [`DiskStep::CommitEpoch`] (`staged-until-complete`). Zxid 0 has no snapshot and stands
@@ -72,8 +72,8 @@ pub enum DiskStep {
     /// Answer with [`crate::Input::Done`] and this number when everything before is durable. The
     /// numbers grow.
     Barrier(u64),
-    /// Go on after [`crate::Input::CutRefused`]: steps and appends between that truncation and this
-    /// one are not carried out.
+    /// Continue after [`crate::Input::CutRefused`]: steps and appends between that truncation and
+    /// this one are not executed.
     Resume,
 }
 
@@ -90,7 +90,7 @@ pub enum PeerStep {
     /// Connect to the leader or to an observer master; answered by [`crate::Input::LinkUp`] or
     /// [`crate::Input::LinkDown`].
     Dial {
-        /// The number of the new link.
+        /// The id of the new link.
         link: LinkId,
         /// The server to connect to.
         leader: Sid,
@@ -112,14 +112,14 @@ pub enum PeerStep {
         packet: Packet,
     },
     /// Bring a learner to the end of the committed history from the files. Packets that are sent
-    /// later follow behind it.
+    /// later follow it.
     Synchronise {
         /// The learner's link.
         link: LinkId,
         /// What the learner has and what it lacks.
         job: SyncJob,
     },
-    /// Close a link behind what was sent on it. No input about the link may follow.
+    /// Close a link after what was sent on it. No input about the link may follow.
     Close {
         /// The link.
         link: LinkId,
@@ -130,14 +130,14 @@ pub enum PeerStep {
 /// to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigStep {
-    /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the one in
-    /// force, an earlier proposal has failed and is forgotten.
+    /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the active
+    /// one, an earlier proposal has failed and is forgotten.
     Propose(Box<Config>),
     /// Use this configuration: it is committed.
     Activate(Box<Config>),
 }
 
-/// Why requests can be served from now on, or no longer.
+/// A role change that starts or stops request processing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
     /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or
@@ -157,7 +157,7 @@ pub enum RoleChange {
     Serve,
 }
 
-/// What other servers ask and answer about clients.
+/// Requests and replies from other servers that concern clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientEvent {
     /// Leader: a learner forwards a client's request.
@@ -166,7 +166,7 @@ pub enum ClientEvent {
         link: LinkId,
         /// The client's session.
         session: SessionId,
-        /// The client's number of the request.
+        /// The client's xid for the request.
         cxid: i32,
         /// The operation; [`OpCode::SYNC`] is answered by [`crate::Input::Sync`].
         op: OpCode,
@@ -182,7 +182,7 @@ pub enum ClientEvent {
         /// The sessions and their timeouts in milliseconds.
         sessions: Vec<(SessionId, i32)>,
     },
-    /// Leader: a learner asks whether a session lives. Answer with
+    /// Leader: a learner asks whether a session is valid. Answer with
     /// [`crate::Peer::answer_revalidate`].
     Revalidate {
         /// The learner's link.
@@ -214,7 +214,7 @@ pub enum ClientEvent {
     Revalidated {
         /// The session.
         session: SessionId,
-        /// Whether it lives.
+        /// Whether it is valid.
         is_valid: bool,
     },
     /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that

@@ -1,7 +1,7 @@
-//! The packets of the quorum port and the records in them.
+//! The wire format of the quorum port: `QuorumPacket` and the records it carries.
 //!
-//! Packets have no length in front, so a decoder must parse one to find its end. Payloads are
-//! slices of the received buffer, never copies.
+//! Packets have no length prefix, so the decoder must parse one to find its end. Payloads are
+//! slices of the receive buffer, not copies.
 
 use crate::quorum::Sid;
 use bytes::{Buf, Bytes, BytesMut};
@@ -39,9 +39,9 @@ kinds! {
     ACK = 3,
     /// Leader to follower: committed.
     COMMIT = 4,
-    /// Both ways: a sign of life. The learner's answer names the sessions that it has heard from.
+    /// Both ways: a heartbeat. The learner's answer names the sessions that it has heard from.
     PING = 5,
-    /// Both ways: the question whether a session lives, and its answer.
+    /// Both ways: the question whether a session is valid, and its answer.
     REVALIDATE = 6,
     /// Leader to learner: everything that was proposed before the sync has been sent.
     SYNC = 7,
@@ -55,7 +55,7 @@ kinds! {
     FOLLOWERINFO = 11,
     /// Leader to learner: serve clients.
     UPTODATE = 12,
-    /// Leader to learner: the transactions behind your history follow.
+    /// Leader to learner: the transactions after your history follow.
     DIFF = 13,
     /// Leader to learner: truncate your history here.
     TRUNC = 14,
@@ -131,7 +131,7 @@ impl Packet {
     }
 
     /// Takes the first packet off the buffer; `None` if it is not complete. `max_length` bounds
-    /// each buffer and string, in bytes. The body of a snapshot, which follows a SNAP, is no
+    /// each buffer and string, in bytes. The body of a snapshot, which follows a SNAP, is not a
     /// packet.
     ///
     /// # Errors
@@ -212,32 +212,32 @@ fn take_string(bytes: &mut Bytes) -> String {
 /// The data of FOLLOWERINFO and OBSERVERINFO, a learner's first packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LearnerInfo {
-    /// The server's number; `None` if it has none. The leader then counts down from -1.
+    /// The server's id; `None` if it has none. The leader then counts down from -1.
     pub sid: Option<i64>,
     /// The protocol version: 0x10000 since 3.4; servers before send less, or nothing (then 1).
     pub protocol_version: i32,
     /// The version of its configuration, if it sends one.
     pub config_version: Option<i64>,
-    /// Whether the learner is an Oxkeeper server, which says so behind the bytes that Java reads.
+    /// Whether the learner is an Oxkeeper server, which says so after the bytes that Java reads.
     pub is_ours: bool,
     /// The history of an Oxkeeper server. Those that write format 1 do not send it.
     pub past: Option<Past>,
-    /// Whether the learner holds a lease if its leader grants one. It says so behind its history.
+    /// Whether the learner holds a lease if its leader grants one. It says so after its history.
     pub takes_leases: bool,
     /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
     pub takes_probes: bool,
 }
 
-/// Marks what Oxkeeper servers add behind the bytes that Java reads.
+/// Marks what Oxkeeper servers add after the bytes that Java reads.
 pub(crate) const OURS: &[u8] = b"oxkeeper";
 
 /// What an Oxkeeper learner says about its history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// Whether the server has been part of an ensemble: it has led, or has caught up with a
-    /// leader, in the epoch of its history.
+    /// Whether the server has been part of an ensemble: it has led, or has caught up with a leader,
+    /// in the current epoch.
     pub was_member: bool,
-    /// The epoch of its history.
+    /// The current epoch.
     pub current: i64,
     /// Its last transaction.
     pub last: Milestone,
@@ -247,7 +247,7 @@ pub struct Past {
     pub begin: Option<Milestone>,
 }
 
-/// The leader's answer to the [`Past`] of a learner: whether its own history holds that one.
+/// Whether the leader's history contains the learner's, as described by its [`Past`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Answer {
     /// The leader's memory does not reach back far enough to tell.
@@ -269,8 +269,8 @@ pub struct LeaderInfo {
     pub is_established: bool,
     /// Whether the leader's history holds that of the learner.
     pub answer: Answer,
-    /// The writes of ClickHouse Keeper's dialect that the learner may send on this link. Their byte
-    /// is left out if there are none, and Oxkeeper 0.1.0 ignores it.
+    /// The writes of the ClickHouse Keeper extensions that the learner may send on this link. Their
+    /// byte is left out if there are none, and Oxkeeper 0.1.0 ignores it.
     pub keeper_features: Features,
 }
 
@@ -300,9 +300,8 @@ impl LeaderInfo {
     }
 }
 
-/// What a leader says in the data of a PING to learners that have sent their [`Past`], and in that
-/// of UPTODATE to those that take leases. Java's leaders send no data there, and its learners read
-/// none.
+/// Oxkeeper's extension data in PING (to learners that sent their [`Past`]) and in UPTODATE (to
+/// learners that support leases). ZooKeeper neither sends nor reads data there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
@@ -310,13 +309,13 @@ pub struct Heartbeat {
     pub is_frequent: bool,
     /// The learner is to hold a lease, and to leave the leader soon after its grants end.
     pub grants_leases: bool,
-    /// All voters understand a hand-over.
+    /// All voters understand a leadership transfer.
     pub hands_over: bool,
     /// The answer is to name the sessions that were heard from, as it does to a PING without data.
     pub asks_for_sessions: bool,
     /// The leader cannot commit. Learners only report it.
     pub is_stalled: bool,
-    /// The leader has handed over to this follower.
+    /// The leader has transferred leadership to this follower.
     pub successor: Option<Sid>,
 }
 
@@ -358,9 +357,9 @@ impl Heartbeat {
     }
 }
 
-/// The data of a PING by which a follower asks its leader to hand over to it. They are shorter than
-/// the entry of a session, so that [`decode_touched`] finds none. Only for leaders that send
-/// [`Heartbeat`]s.
+/// The data of a PING by which a follower asks its leader to transfer leadership to it. They are
+/// shorter than the entry of a session, so that [`decode_touched`] finds none. Only for leaders
+/// that send [`Heartbeat`]s.
 pub const WANTS_TO_LEAD: &[u8] = b"lead";
 
 /// Writes milestones one after the other, as TRUNC and SNAP carry them to Oxkeeper learners.
@@ -464,7 +463,7 @@ impl LearnerInfo {
 pub struct RequestData {
     /// The client's session.
     pub session: SessionId,
-    /// The client's number of the request.
+    /// The client's xid for the request.
     pub cxid: i32,
     /// The operation.
     pub op: OpCode,
@@ -516,7 +515,7 @@ pub fn encode_touched(sessions: &[(SessionId, i32)]) -> Bytes {
     out.into()
 }
 
-/// Reads a learner's question whether a session lives: the session and the timeout of its
+/// Reads a learner's question whether a session is valid: the session and the timeout of its
 /// connection, milliseconds.
 pub fn decode_revalidate(data: Option<&Bytes>) -> Option<(SessionId, i32)> {
     let mut data = data.filter(|data| data.len() >= 12)?.clone();
@@ -528,7 +527,7 @@ pub fn encode_revalidate(session: SessionId, timeout_ms: i32) -> Bytes {
     encode_touched(&[(session, timeout_ms)])
 }
 
-/// Reads the leader's answer: the session and whether it lives.
+/// Reads the leader's answer: the session and whether it is valid.
 pub fn decode_revalidated(data: Option<&Bytes>) -> Option<(SessionId, bool)> {
     let mut data = data.filter(|data| data.len() >= 9)?.clone();
     Some((SessionId(data.get_i64()), data.get_u8() != 0))

@@ -1,9 +1,8 @@
-//! The state machine of one server among its peers: election, discovery, catch-up and
-//! broadcast.
+//! The Zab state machine of one server: election, discovery, synchronisation and broadcast.
 //!
-//! Give [`Peer::handle`] an [`Input`], then carry out each [`Output`] of [`Peer::poll`], in order,
-//! before the next input. The peer has no clock, file or socket; what must be durable first comes
-//! back as an input.
+//! Pass an [`Input`] to [`Peer::handle`], then execute each [`Output`] of [`Peer::poll`] in order
+//! before the next input. The peer does no I/O and reads no clock. When it needs a write to be
+//! durable, it waits for an input that confirms this.
 
 mod convergence;
 mod hand_over;
@@ -43,7 +42,7 @@ pub use crate::views::{ElectionCause, LeaderView, LearnerView, PeerCounts, Role}
 
 enum State {
     /// The last role has ended. The election begins when everything that the role wrote is durable,
-    /// so that the vote is what the disk holds, and no report about this role comes in during the
+    /// so that the vote is what the disk holds, and no report about this role arrives during the
     /// next (`roles-do-not-overlap`).
     Ending {
         step: u64,
@@ -65,13 +64,13 @@ pub struct Peer {
     state: State,
     /// The epoch that election messages announce.
     announced: Option<i64>,
-    /// When the search for a leader began, while it is on, milliseconds.
+    /// When the search for a leader began, while it is in progress, milliseconds.
     looking_since_ms: Option<u64>,
     /// Since when this server has had no leader, milliseconds, and why.
     leaderless: Option<(u64, ElectionCause)>,
     /// What other members say about a leader that this server does not hear.
     doubts: Doubts,
-    /// This server has handed over and is about to end, so it takes part in no election.
+    /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     pauses: LeaderPauses,
     prospects: Prospects,
@@ -82,7 +81,7 @@ pub struct Peer {
 
 impl Peer {
     /// Returns the established leader of an ensemble of one. It has no election, epoch files or
-    /// timers, keeps the epoch of its last zxid, and goes on with the next one after the last
+    /// timers, keeps the epoch of its last zxid, and continues with the next one after the last
     /// counter.
     pub fn standalone(me: Sid, last_zxid: Zxid) -> Self {
         let options = PeerOptions { cache_entries: 0, ..PeerOptions::new(me) };
@@ -151,7 +150,7 @@ impl Peer {
         peer
     }
 
-    /// Takes in one thing that has happened.
+    /// Processes one input.
     ///
     /// # Panics
     /// When a proposal does not carry [`Peer::next_zxid`], or its leader is not established. A
@@ -243,7 +242,7 @@ impl Peer {
         self.poll_election(now_ms);
     }
 
-    /// Takes in what concerns the election, whatever the role.
+    /// Handles what concerns the election, whatever the role.
     fn handle_for_election(&mut self, now_ms: u64, input: Input) {
         if let Input::ElectionLink { peer, is_up: true } = input {
             self.shared.failing_learners.note_reconnect(peer);
@@ -321,9 +320,9 @@ impl Peer {
         }
     }
 
-    /// Returns what the owner of the files is to record now and then: the last transaction that is
-    /// committed and durable here ([`Durable::held`]), and the begins of the epochs
-    /// ([`Durable::begins`]). `None` while another history is about to replace this one.
+    /// Returns what the storage layer should persist periodically: the last committed and durable
+    /// transaction ([`Durable::held`]), and the first transaction of each epoch
+    /// ([`Durable::begins`]). `None` while a snapshot is replacing the history.
     pub fn to_remember(&self) -> Option<(Milestone, Begins)> {
         let history = &self.shared.history;
         // The record of a member with a gap names more than its history holds.
@@ -389,7 +388,7 @@ impl Peer {
         });
     }
 
-    /// Asks the leader whether a session lives; answered by [`crate::ClientEvent::Revalidated`].
+    /// Asks the leader whether a session is valid; answered by [`crate::ClientEvent::Revalidated`].
     pub fn revalidate(&mut self, session: SessionId, timeout_ms: i32) {
         if let State::Following(following) = &mut self.state {
             following.own_revalidation(session, timeout_ms);
@@ -645,7 +644,7 @@ impl Peer {
         }
     }
 
-    /// Lets election messages announce the epoch of the history once that is the leader's epoch.
+    /// Lets election messages announce `currentEpoch` once that is the leader's epoch.
     fn announce_epoch(&mut self) {
         let Some(election) = &mut self.election else { return };
         let epoch = match &self.state {
@@ -671,7 +670,7 @@ impl Peer {
         }
     }
 
-    /// Carries out what the election wants.
+    /// Processes the outputs of the election.
     fn poll_election(&mut self, now_ms: u64) {
         while let Some(output) = self.election.as_mut().and_then(Election::poll) {
             match output {

@@ -81,7 +81,7 @@ impl Prober {
         self.dials.contains_key(link) || (self.is_listening() && link.0 & LinkId::DIALLED == 0)
     }
 
-    /// Takes the beginning or end of a connection. Returns the candidate that was reached.
+    /// Handles the beginning or end of a connection. Returns the candidate that was reached.
     pub fn take(&mut self, shared: &mut Shared, input: &Input) -> Option<Sid> {
         match (input, &mut self.accepted) {
             (Input::LinkUp { link }, _) if self.dials.contains_key(link) => {

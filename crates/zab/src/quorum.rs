@@ -1,9 +1,9 @@
-//! Quorums: the sets of servers that decide for the ensemble.
+//! Server ids, and the majority and hierarchical quorum rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The number of a server (`myid`).
+/// The id of a server (`myid`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sid(pub i64);
 
@@ -97,7 +97,7 @@ impl Quorum {
         }
     }
 
-    /// Whether an oracle may let one of the voters go on alone.
+    /// Whether an oracle may let one of the voters continue alone.
     pub fn is_of_two(&self) -> bool {
         matches!(self, Quorum::Majority(voters) if voters.len() == 2)
     }

@@ -1,8 +1,7 @@
-//! Reconfigurations: the configuration that a client's change makes, or the reason why the change
-//! is refused.
+//! Validates a `reconfig` request and computes the resulting configuration.
 //!
-//! [`crate::Peer::plan`] checks whether it may be proposed now, and the ACL of `/zookeeper/config`
-//! who may ask for it.
+//! [`crate::Peer::plan`] checks whether it can be proposed now. The ACL of `/zookeeper/config`
+//! controls who may request it.
 
 use crate::config::{Config, ConfigError, HostPort, Member};
 use crate::quorum::Sid;
@@ -35,7 +34,7 @@ pub enum Refusal {
     OtherVersion,
     /// The arguments do not make a valid configuration.
     BadArguments,
-    /// The arguments end the preparation in a Java leader with an unchecked exception.
+    /// The arguments end the preparation in a ZooKeeper leader with an unchecked exception.
     Unreadable,
     /// The followers of this leader are no quorum of the new configuration.
     NoQuorum,

@@ -46,7 +46,8 @@ pub(crate) struct Shared {
     /// The next leader, which the last one has named with the configuration that ended its own
     /// role.
     pub designated: Option<Sid>,
-    /// The server that leads next without an election, since the last leader has handed over to it.
+    /// The server that leads next without an election, since the last leader has transferred
+    /// leadership to it.
     pub successor: Option<Sid>,
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
@@ -56,12 +57,12 @@ pub(crate) struct Shared {
     /// The promised epoch and that of the history, both durable.
     pub accepted: i64,
     pub current: i64,
-    /// Epochs on their way to the disk, with the number of the barrier behind each.
+    /// Epochs being written to disk, with the number of the barrier after each.
     accepting: Option<(u64, i64)>,
     committing: Option<(u64, i64)>,
     /// The end of the history that a snapshot is about to replace.
     replaced: Option<End>,
-    /// While a truncation is on its way to the disk: the last barrier before it, and the history as
+    /// While a truncation is being written to disk: the last barrier before it, and the history as
     /// it was.
     before_cut: Option<(u64, History)>,
     /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
@@ -92,7 +93,7 @@ pub(crate) struct Shared {
     /// When a leader was last confirmed here, before the last role ended, milliseconds. See
     /// [`crate::Peer::confirmed_ms`].
     pub confirmed_ms: u64,
-    /// What has stood in the way since this server served last.
+    /// What has prevented this server from joining since it last served.
     pub obstacle: Option<Obstacle>,
     /// The leader that has closed the last links without an answer, and their number.
     pub unanswered: Option<(Sid, u32)>,
@@ -176,21 +177,21 @@ impl Shared {
         u64::from(ticks) * self.options.tick_ms
     }
 
-    /// Whether this member takes part in leases. Observers without a number cannot be told apart by
-    /// their beats.
+    /// Whether this member takes part in leases. Observers without an id cannot be told apart by
+    /// their heartbeats.
     pub fn takes_leases(&self) -> bool {
         self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
     }
 
     /// Returns the silence after which another server is doubted. A round trip is added, since TCP
-    /// needs that much longer to repeat a lost beat.
+    /// needs that much longer to repeat a lost heartbeat.
     pub fn silence_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
         let round_trip_ms = self.vitals.lock().round_trip_ms().min(configured_ms);
         (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
     }
 
-    /// Tells the vitals by which rules a quorum is counted.
+    /// Passes the current quorum rules to the lease state.
     pub fn share_quorums(&self) {
         let seen = self.seen.iter().map(|(_, quorum)| quorum);
         self.vitals.lock().set_quorums([&self.quorum].into_iter().chain(seen).cloned().collect());
@@ -266,14 +267,14 @@ impl Shared {
         self.history.commit_through(through, &mut self.outputs);
     }
 
-    /// Puts out a barrier. Returns its number, with which [`crate::Input::Done`] will answer.
+    /// Emits a disk barrier. Returns its number, which [`crate::Input::Done`] will echo.
     pub fn barrier(&mut self) -> u64 {
         self.last_step += 1;
         self.outputs.push_back(Output::Disk(DiskStep::Barrier(self.last_step)));
         self.last_step
     }
 
-    /// Promises an epoch. Returns the barrier behind which the promise is durable.
+    /// Writes `acceptedEpoch`. Returns the barrier after which it is durable.
     pub fn accept(&mut self, epoch: i64) -> u64 {
         debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
@@ -282,7 +283,7 @@ impl Shared {
         step
     }
 
-    /// Makes an epoch that of the history. Returns the barrier behind which it is durable.
+    /// Writes `currentEpoch`. Returns the barrier after which it is durable.
     pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
         debug_assert!(
             (self.current..=self.accepted).contains(&epoch),
@@ -305,7 +306,7 @@ impl Shared {
         self.accepting.is_some() || self.committing.is_some()
     }
 
-    /// Notes that everything before a barrier is durable.
+    /// Records that everything before a barrier is durable.
     pub fn done(&mut self, step: u64) {
         self.before_cut.take_if(|(before, _)| step > *before);
         if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
@@ -347,7 +348,7 @@ impl Shared {
         self.options.founder.filter(|_| !self.is_allowed_by_operator && !is_founded())
     }
 
-    /// Notes a proposed configuration. From now on its quorums are needed, too.
+    /// Records a proposed configuration. From now on its quorums are needed, too.
     pub fn note_proposed(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version <= self.last_seen().version {
             return;
@@ -358,8 +359,8 @@ impl Shared {
         self.config_has_changed = true;
     }
 
-    /// Takes over the last proposed configuration of a leader. A later one that only this server
-    /// has seen was never committed, and is no longer in the history.
+    /// Adopts the last proposed configuration of a leader. A later one that only this server has
+    /// seen was never committed, and is no longer in the history.
     pub fn adopt_proposed(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version == self.last_seen().version {
             return;
@@ -496,7 +497,7 @@ impl Shared {
         LeaderInfo { was_member, is_established, answer, keeper_features }.encode()
     }
 
-    /// Returns the number of a new outgoing link.
+    /// Returns the id of a new outgoing link.
     pub fn new_link(&mut self) -> LinkId {
         self.last_link += 1;
         LinkId(self.last_link)

@@ -1,11 +1,14 @@
-//! When another server counts as silent (`silence-while-awake`, `one-link-elects-nobody`).
+//! Measures how long another server has been silent, for failure detection.
+//!
+//! Time during which this process was paused is excluded (`silence-while-awake`), and the timeout
+//! rises after a leader has been replaced for a mere pause (`pauses-are-learned`).
 
 use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 
-/// The interval of beats, and of the ticks that measure silence, milliseconds.
+/// The interval of heartbeats, and of the ticks that measure silence, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
-/// A tick that comes so long after the last one shows that this process has not run, milliseconds.
+/// A gap of this length between two ticks means that this process was paused.
 const STANDSTILL_MS: u64 = 250;
 /// The silence timeout is reset after this long without a leader pause, milliseconds.
 const CALM_MS: u64 = 60_000;
@@ -15,8 +18,8 @@ const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
 /// minimum timeout of 4 s may give up their sessions while they wait for that long.
 const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 
-/// Since when this process has run without a standstill. What came in during one is still unread,
-/// so it is no silence of others.
+/// Tracks how long this process has run without a pause. Messages that arrived during a pause are
+/// still unread, so it must not count as silence of other servers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Awake {
     ticked_ms: Option<u64>,
@@ -24,7 +27,7 @@ pub(crate) struct Awake {
 }
 
 impl Awake {
-    /// Notes a tick. Everything that came in before it must have been handled.
+    /// Records a tick. Everything that arrived before it must have been handled.
     pub fn tick(&mut self, now_ms: u64) {
         if self.ticked_ms.is_none_or(|ticked_ms| now_ms > ticked_ms + STANDSTILL_MS) {
             self.since_ms = now_ms;
@@ -39,8 +42,8 @@ impl Awake {
 
     /// Returns for how long a server has been silent that was last heard at `heard_ms`.
     pub fn silence_ms(&self, heard_ms: u64, now_ms: u64) -> u64 {
-        // `silence-while-awake`: what arrived while this process stood still is unread, so that
-        // time says nothing about the other server.
+        // `silence-while-awake`: what arrived while this process was paused is unread, so that time
+        // says nothing about the other server.
         let awake_since_ms = if mutant!(StandstillCounts) { 0 } else { self.since_ms };
         now_ms.saturating_sub(heard_ms.max(awake_since_ms))
     }
@@ -63,7 +66,7 @@ pub(crate) struct LeaderPauses {
     calm_ms: u64,
 }
 
-/// The last leader that was left for its silence.
+/// The last leader that was abandoned after a heartbeat timeout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Suspect {
     pub leader: Sid,
@@ -79,12 +82,12 @@ impl LeaderPauses {
         self.suspect = Some(suspect);
     }
 
-    /// Notes that the election connection with a server has broken or was replaced.
+    /// Records that the election connection with a server has broken or was replaced.
     pub fn note_offline(&mut self, sid: Sid) {
         self.suspect.iter_mut().for_each(|suspect| suspect.is_offline |= suspect.leader == sid);
     }
 
-    /// Notes a vote of a server. Returns the suspect if it is that server.
+    /// Records a vote of a server. Returns the suspect if it is that server.
     pub fn hear(&mut self, from: Sid) -> Option<Suspect> {
         self.suspect.take_if(|suspect| suspect.leader == from)
     }
@@ -109,7 +112,7 @@ impl LeaderPauses {
         }
     }
 
-    /// Notes a pause that a raised timeout tolerates. It postpones the reset.
+    /// Records a pause that a raised timeout tolerates. It postpones the reset.
     pub fn tolerate(&mut self, now_ms: u64) {
         if self.is_raised(now_ms) {
             self.observed_ms = Some(now_ms);

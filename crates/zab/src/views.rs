@@ -1,4 +1,4 @@
-//! What a peer reports about itself, for metrics, four-letter words and the admin pages.
+//! Snapshots of a peer's state for metrics, four-letter commands and the AdminServer.
 
 use crate::input::LinkId;
 use crate::quorum::Sid;
@@ -31,7 +31,7 @@ pub enum ElectionCause {
     LinkLost,
     /// The leader was silent, or this server led and no quorum answered.
     Silence,
-    /// The leader has handed over.
+    /// The leader has transferred leadership.
     HandOver,
     /// Everything else, such as a reconfiguration or the end of an epoch.
     Other,
@@ -80,7 +80,7 @@ pub struct PeerCounts {
     pub diffs: u64,
     /// Searches for a leader that have begun.
     pub lookings: u64,
-    /// Resignations because no quorum came in time and a voter looked for a leader again.
+    /// Resignations because no quorum connected in time and a voter looked for a leader again.
     pub disloyal_voters: u64,
     /// Elections that have ended with a leader, without those of observers.
     pub elections: u64,
@@ -117,13 +117,13 @@ pub struct LeaderView {
 pub struct LearnerView {
     /// The learner's link.
     pub link: LinkId,
-    /// Its server number.
+    /// Its server id.
     pub sid: Sid,
     /// Whether it is an observer.
     pub is_observer: bool,
     /// Whether it has acknowledged NEWLEADER and is heard from in time.
     pub is_synced: bool,
-    /// When something came in from it last, milliseconds on the clock of [`crate::Peer::handle`].
+    /// When something arrived from it last, milliseconds on the clock of [`crate::Peer::handle`].
     pub heard_ms: u64,
     /// The last transaction that it has acknowledged on this link, -1 before the first. Observers
     /// acknowledge none.

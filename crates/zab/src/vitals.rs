@@ -1,16 +1,21 @@
-//! A member's signs of life, and the leases that rest on them (`life-does-not-queue`,
-//! `told-before-expiry`).
+//! The heartbeat protocol that renews leases and shows which servers are alive
+//! (`life-does-not-queue`, `told-before-expiry`).
 //!
-//! [`crate::Peer`] shares its lock with the work for clients, and its links with their data. Either
-//! can take seconds, and must not make the member look dead. So this state machine has a lock of
-//! its own, which nobody holds for long, and a second caller: the owner of the election connections
-//! gives it each [`Beat`] ([`Vitals::hear`]) and sends those that are due ([`Vitals::tick`]). The
-//! peer tells it the role, and asks it who was heard.
+//! [`crate::Peer`] shares its lock and its connections with client requests, which can block either
+//! for seconds. That must not make the server look dead. This state machine therefore has its own
+//! lock, and the election thread drives it through [`Vitals::hear`] and [`Vitals::tick`]. The peer
+//! sets the role and reads the results.
 //!
-//! A learner asks its leader for a renewal ten times a second. The grant echoes the learner's time
-//! and says how long ago a quorum has confirmed the leader; the difference is the new base of the
-//! [`lease`]. The next request echoes the leader's time, which confirms the leader. No time of one
-//! clock is ever compared with a time of another.
+//! A renewal takes place ten times a second:
+//!
+//! 1. The learner sends `Renew` with its current time.
+//! 2. The leader replies with `Grant`, which echoes that time and says how long ago a quorum
+//!    last confirmed the leader. The echoed time minus that age is the new base of the learner's
+//!    [`lease`].
+//! 3. The next `Renew` echoes the leader's time from the grant, which confirms the leader as of
+//!    that time.
+//!
+//! Each timestamp is compared only on the server that took it, so clocks need not be synchronised.
 
 mod grants;
 
@@ -24,45 +29,45 @@ use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// An observer that takes no lease counts as present for so long after it was last reported,
-/// milliseconds.
+/// How long an observer without lease support is assumed to stay connected after it was last
+/// reported.
 const UNLEASED_MS: u64 = 1000;
-/// How long a refused connection counts, milliseconds. Probes cause an attempt every second.
+/// How long a refused connection is remembered. Probes trigger a new attempt every second.
 const REFUSED_MS: u64 = 2000;
 
-/// The signs of life of one member, and its lease. They have a lock of their own, so that work for
-/// clients cannot make the member look dead.
+/// The heartbeat and lease state of one server. It has its own lock, so that client requests cannot
+/// delay heartbeats.
 pub struct Vitals(Mutex<State>);
 
 pub(crate) struct State {
     me: Sid,
-    /// The rule of the configuration in force, and that of a proposed one.
+    /// The quorum rules of the active configuration and of a pending one.
     quorums: Vec<Quorum>,
     part: Part,
     /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
     /// the role.
     base_ms: u64,
     readers: Vec<Arc<Lease>>,
-    /// When the next beats are due.
+    /// When the next heartbeats are due.
     next_ms: u64,
     /// The last round trip between the leader and a voter, or this learner.
     round_trip_ms: u64,
-    /// A learner that takes no lease is connected to this member.
+    /// A learner that has no lease support is connected to this member.
     has_unleased: bool,
     /// When such a learner was last known to be connected anywhere in the ensemble.
     unleased_ms: Option<u64>,
-    /// This member does not hear a leader.
+    /// This server has no contact with a leader.
     is_adrift: bool,
     /// The voters are probed until then.
     probes_until_ms: u64,
-    /// When each voter has last answered a probe, and when it was last known to be adrift.
+    /// When each voter last answered a probe, and when it last reported having no leader.
     reached_ms: BTreeMap<Sid, u64>,
     adrift_ms: BTreeMap<Sid, u64>,
     /// When each voter has last refused an election connection.
     refused_ms: BTreeMap<Sid, u64>,
 }
 
-/// This member's part in the leases.
+/// Whether this server grants leases (leader), holds one (learner), or neither.
 enum Part {
     None,
     Granting(Grants),
@@ -77,7 +82,7 @@ struct Holding {
     since_ms: u64,
     /// The leader's time in the last grant.
     echo_ms: u64,
-    /// When the last grant has come in, or the stay began.
+    /// When the last grant arrived; initially `since_ms`.
     heard_ms: u64,
 }
 
@@ -105,7 +110,7 @@ impl Vitals {
         unpoisoned(self.0.lock())
     }
 
-    /// Returns the member's lease for one more thread that serves clients.
+    /// Returns a new lock-free view of the lease, for one thread that serves clients.
     pub fn lease(&self) -> Arc<Lease> {
         let mut state = self.lock();
         let lease = Arc::new(Lease::new(state.base_ms));
@@ -113,14 +118,15 @@ impl Vitals {
         lease
     }
 
-    /// Takes a beat from the election connection with `from`. Returns the answer.
+    /// Handles a heartbeat from the election connection with `from`. Returns the answer.
     pub fn hear(&self, now_ms: u64, from: Sid, beat: Beat) -> Option<Beat> {
-        // A report is known to have arrived only by what follows it on its own link.
+        // `Reported` proves that a session report has arrived only if it follows that report on the
+        // quorum connection, so it is ignored here.
         let is_fit = beat.from == from && !matches!(beat.meaning, Meaning::Reported { .. });
         is_fit.then(|| self.lock().hear(now_ms, beat, true)).flatten()
     }
 
-    /// Notes that a server has refused an election connection.
+    /// Records that a server has refused an election connection.
     pub fn refused(&self, now_ms: u64, by: Sid) {
         let mut state = self.lock();
         if state.quorums.iter().any(|quorum| quorum.is_voter(by)) {
@@ -133,8 +139,8 @@ impl Vitals {
         self.lock().next_ms
     }
 
-    /// Returns the beats that are due, for the election connections. One that cannot be sent at
-    /// once may be dropped.
+    /// Returns the heartbeats that are due, for the election connections. One that cannot be sent
+    /// at once may be dropped.
     pub fn tick(&self, now_ms: u64) -> Vec<Beat> {
         let mut state = self.lock();
         if now_ms < state.next_ms {
@@ -152,8 +158,8 @@ impl Vitals {
         probes.chain(state.renewal(now_ms)).collect()
     }
 
-    /// Returns when the leader may end a session at the earliest: when each member that may still
-    /// answer its client has surely closed the connection.
+    /// Returns the earliest time at which the leader may expire a session. By then every server has
+    /// disconnected its client.
     pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
         match &self.lock().part {
             Part::Granting(grants) => grants.earliest_expiry_ms(session),
@@ -162,14 +168,14 @@ impl Vitals {
     }
 }
 
-/// The role, as the peer tells it.
+/// Role changes, called by the peer.
 impl State {
     pub fn set_quorums(&mut self, quorums: Vec<Quorum>) {
         self.quorums = quorums;
     }
 
-    /// Begins to grant leases. The quorum has promised the epoch after `elected_ms`, so no later
-    /// leader can be older than that.
+    /// Starts granting leases. A quorum accepted the epoch after `elected_ms`, so no newer leader
+    /// existed at that time.
     pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
         self.part = Part::Granting(Grants::new(epoch, elected_ms));
     }
@@ -196,8 +202,8 @@ impl State {
         }
     }
 
-    /// Stops to grant or to ask for leases. It must precede every promise to another leader, since
-    /// each beat confirms the last one.
+    /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
+    /// because every renewal confirms the old leader.
     pub fn resign(&mut self) {
         (self.part, self.has_unleased) = (Part::None, false);
     }
@@ -206,7 +212,7 @@ impl State {
         matches!(self.part, Part::None)
     }
 
-    /// Notes whether a learner that takes no lease is connected to this member.
+    /// Records whether a learner that has no lease support is connected to this member.
     pub fn set_unleased(&mut self, now_ms: u64, has_unleased: bool) {
         self.has_unleased = has_unleased;
         self.note_unleased(now_ms, has_unleased);
@@ -218,7 +224,7 @@ impl State {
         }
     }
 
-    /// When a learner that takes no lease was last known to be connected.
+    /// When a learner that has no lease support was last known to be connected.
     pub fn unleased_ms(&self) -> Option<u64> {
         self.unleased_ms
     }
@@ -226,8 +232,8 @@ impl State {
 
 /// The lease.
 impl State {
-    /// Switches the lease on or off. One that is switched on begins now: until then the member has
-    /// served as ZooKeeper does.
+    /// Enables or disables the lease. A newly enabled lease starts now; until then the server
+    /// needed none, like ZooKeeper.
     pub fn set_limited(&mut self, now_ms: u64, is_limited: bool) {
         if is_limited == (self.base_ms == UNLIMITED) {
             self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
@@ -238,7 +244,7 @@ impl State {
         self.base_ms
     }
 
-    /// Goes on with the lease of the process before a reload. It has not lapsed in between.
+    /// Continues with the lease of the process before a reload. It has not lapsed in between.
     pub fn restore(&mut self, base_ms: u64) {
         self.base_ms = base_ms;
         self.readers.iter().for_each(|lease| lease.renew(base_ms, 0));
@@ -275,8 +281,8 @@ impl State {
         }
     }
 
-    /// Returns when a quorum has last confirmed this leader, if it and `present` count as doing so
-    /// now. No later leader can have been established before.
+    /// Returns when a quorum last confirmed this leader, counting the leader and `present` as
+    /// confirming it now. No newer leader can have been established before that time.
     pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
         let Part::Granting(grants) = &self.part else { return None };
         Some(self.latest_quorum_ms(|sid| {
@@ -284,7 +290,7 @@ impl State {
         }))
     }
 
-    /// Returns the latest time that the voters of a quorum have all reached.
+    /// Returns the latest time `t` for which the voters with `time_ms(voter) >= t` form a quorum.
     fn latest_quorum_ms(&self, time_ms: impl Fn(Sid) -> u64) -> u64 {
         let is_reached = |at_ms: &u64| {
             self.quorums.iter().all(|quorum| quorum.is_reached(|sid| time_ms(sid) >= *at_ms))
@@ -299,9 +305,10 @@ impl State {
     }
 }
 
-/// Beats.
+/// Heartbeats.
 impl State {
-    /// Takes a beat from an election connection (`is_direct`) or from a link. Returns the answer.
+    /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
+    /// answer.
     pub fn hear(&mut self, now_ms: u64, beat: Beat, is_direct: bool) -> Option<Beat> {
         let Beat { from, to, epoch, meaning } = beat;
         let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
@@ -320,8 +327,8 @@ impl State {
                 self.note_unleased(now_ms, has_unleased);
                 self.confirm(now_ms);
                 // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
-                // by a quorum. If it was cut off together with the learner, a successor may have
-                // been counting session timeouts since then.
+                // by a quorum. If it was partitioned together with the learner, a successor may
+                // have been counting session timeouts since then.
                 let confirmed_ms = self.confirmed_ms(now_ms, from)?;
                 let age_ms = if mutant!(GrantWithoutQuorum) {
                     0
@@ -372,7 +379,7 @@ impl State {
         })
     }
 
-    /// Returns the request of a learner.
+    /// Returns the renewal request to send, if this server holds a lease.
     pub fn renewal(&self, now_ms: u64) -> Option<Beat> {
         let (round_trip_ms, has_unleased) = (self.round_trip_ms, self.has_unleased);
         self.to_leader(|holding| Meaning::Renew {
@@ -385,7 +392,7 @@ impl State {
         })
     }
 
-    /// Returns what follows a report that is made now.
+    /// Returns the `Reported` message to send after a session report.
     pub fn end_of_report(&self) -> Option<Beat> {
         self.to_leader(|holding| Meaning::Reported {
             since_ms: holding.since_ms,
@@ -393,8 +400,8 @@ impl State {
         })
     }
 
-    /// When the last beat has come in from a learner of this leader, or from the leader of this
-    /// learner.
+    /// When the last heartbeat has arrived from a learner of this leader, or from the leader of
+    /// this learner.
     pub fn heard_ms(&self, sid: Sid) -> u64 {
         match &self.part {
             Part::None => 0,
@@ -408,14 +415,14 @@ impl State {
     }
 }
 
-/// Who can be reached without a leader.
+/// Tracks which voters are reachable while there is no leader.
 impl State {
-    /// Notes whether this member hears no leader, and until when the voters are to be probed.
+    /// Records whether this member hears no leader, and until when the voters are to be probed.
     pub fn set_adrift(&mut self, is_adrift: bool, probes_until_ms: u64) {
         (self.is_adrift, self.probes_until_ms) = (is_adrift, probes_until_ms);
     }
 
-    /// Notes that a voter was heard, and whether it has no leader.
+    /// Records that a voter was heard, and whether it has no leader.
     pub fn reach(&mut self, now_ms: u64, sid: Sid, is_adrift: bool) {
         if self.quorums.iter().any(|quorum| quorum.is_voter(sid)) {
             self.reached_ms.insert(sid, now_ms);
@@ -431,8 +438,8 @@ impl State {
         !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
     }
 
-    /// Returns when a quorum was last in reach. With `only_adrift`, voters that have a leader do
-    /// not count.
+    /// Returns when a quorum was last reachable. With `only_adrift`, only voters without a leader
+    /// count.
     pub fn quorum_reached_ms(&self, now_ms: u64, only_adrift: bool) -> u64 {
         let heard_ms = if only_adrift { &self.adrift_ms } else { &self.reached_ms };
         self.latest_quorum_ms(|sid| {

@@ -1,11 +1,11 @@
-//! Why a member does not serve, as values. The log and the server's health both print them, so that
-//! they cannot disagree. Nothing in the protocol depends on them.
+//! The reasons why a server is not serving, with their remedies. The log and the health checks
+//! share these texts. The protocol does not depend on them.
 
 use crate::quorum::Sid;
 use oxkeeper_proto::Zxid;
 use std::fmt;
 
-/// The step that a member has reached on its way to serving. Each one ends by itself.
+/// A server's current step in joining the ensemble. None needs operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinStep {
     /// The next election waits until what the last role wrote is durable.
@@ -39,7 +39,7 @@ pub enum Obstacle {
         leader: Sid,
         /// The last transaction that is committed here.
         held: Zxid,
-        /// The epoch of the history here.
+        /// The current epoch here.
         epoch: i64,
     },
     /// This server has promised a later epoch than the leader's (`stranger-deposes-nobody`).
@@ -51,7 +51,7 @@ pub enum Obstacle {
         /// The epoch that was promised here.
         promised: i64,
     },
-    /// This server was elected, and its port for learners does not answer.
+    /// This server was elected, and its quorum port does not answer.
     Unreachable(Sid),
     /// This leader has closed several links in a row without an answer.
     TurnedAway(Sid),

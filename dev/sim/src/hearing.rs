@@ -1,5 +1,4 @@
-//! The reads of one client and the events of its watches, in an order that can be compared with the
-//! history.
+//! Records a client's reads and watch events in order, for comparison with the committed history.
 
 use crate::client::keeper::Exchange;
 use oxkeeper_proto::EventType;

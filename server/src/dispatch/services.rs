@@ -1,5 +1,5 @@
-//! What all threads of a server use beside the core and the tree: configuration, status, metrics,
-//! logs and files.
+//! State that all threads share besides the core and the tree: configuration, status, metrics, logs
+//! and files.
 
 use crate::dispatch::health_notes::HealthNotes;
 use crate::dispatch::log_work::LogGate;
@@ -29,7 +29,7 @@ pub struct Services {
     /// If `audit.enable` is set.
     pub audit: Option<Arc<AuditLog>>,
     pub store: Arc<Mutex<Store>>,
-    /// Notes for `oxkeeper history` on their way to the disk.
+    /// Records for `oxkeeper history` being written to disk.
     pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
     /// When the connections of the previous process count as ended. `None` after a reload, which
     /// keeps them, and for a standalone server, whose sessions cannot move.
@@ -41,17 +41,17 @@ pub struct Services {
     pub former_member: Option<i64>,
     /// Counted by the core and read by the fronts.
     pub reports: Arc<Reports>,
-    /// Which flags of ClickHouse Keeper's dialect are offered.
+    /// Which flags of the ClickHouse Keeper extensions are offered.
     pub dialect: Arc<Dialect>,
     /// Set by `stmk` and printed by `gtmk`, without another effect.
     pub trace_mask: AtomicI64,
-    /// The port for clients, also when the system has chosen it.
+    /// The client port, also when the system has chosen it.
     pub client_port: AtomicU16,
-    /// The port for clients that takes TLS alone, if there is one.
+    /// The client port that takes TLS alone, if there is one.
     pub secure_client_port: Option<u16>,
     /// The state of `oxkeeper.autoReconfig`, if that is set.
     pub membership: Option<Arc<Mutex<Membership>>>,
-    /// TLS handshakes of clients that are under way.
+    /// TLS handshakes of clients that are in progress.
     pub tls_handshakes: Arc<AtomicUsize>,
     /// Whether the service manager knows that the server is ready. What the server shows of its
     /// health comes later and would be replaced by that message.
@@ -112,14 +112,14 @@ impl Services {
         self.status.is_stopping()
     }
 
-    /// Lets the reactors read no more requests, and end each connection whose requests are
-    /// answered. The server stops soon.
+    /// Starts draining for shutdown: reactors stop reading requests, and close each connection once
+    /// its replies are sent.
     pub fn leave(&self) {
         self.hold_reading(true);
         self.is_leaving.store(true, Ordering::SeqCst);
     }
 
-    /// Lets the reactors read no more requests, or read them again.
+    /// Pauses or resumes reading requests.
     pub fn hold_reading(&self, is_held: bool) {
         self.holds_reading.store(is_held, Ordering::SeqCst);
     }

@@ -1,5 +1,5 @@
-//! Gathers the facts from which [`oxkeeper_monitor::health`] judges the server, and reports changes
-//! to the log and to the service manager.
+//! Collects the inputs of the [`oxkeeper_monitor::health`] checks, and reports changes to the log
+//! and the service manager.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -16,15 +16,15 @@ use oxkeeper_zab::{ElectionCause, PeerCounts, Role, Sid};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-/// Interval between two looks at the server, if nobody asks.
+/// The interval of background health checks.
 const WATCH_INTERVAL_MS: u64 = 1_000;
 
-/// Returns whether the server is well now, as a client without a login may know it.
+/// Returns the current health, with only the details that unauthenticated clients may see.
 pub fn check(dispatcher: &Dispatcher) -> Health {
     check_for(dispatcher, Audience::Client(&[]))
 }
 
-/// Returns whether the server is well now. Takes the locks of the core and the tree for a moment.
+/// Returns the current health. Briefly locks the core and the tree.
 pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let services = &dispatcher.services;
     let (config, notes, now) = (&services.config, &services.health, services.now());
@@ -89,7 +89,7 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
         .map_or(0, |began_ms| now_ms.saturating_sub(began_ms))
 }
 
-/// Tells who leads, and what the way there has cost. The log and the console have it.
+/// Describes the last election for the log and the console: leader, duration and cause.
 pub fn story_of_election(leader: Sid, counts: &PeerCounts) -> String {
     let cause = match counts.last_cause {
         ElectionCause::Start => "this server was started",
@@ -110,7 +110,7 @@ pub struct HealthWatch {
     next_ms: u64,
     /// Leaders that were found, as far as the log has them.
     leaders: u64,
-    /// The findings in the log that last, with how bad they were and their texts.
+    /// The logged findings that are still open, with severity and text.
     reported: BTreeMap<(Kind, Option<Sid>, String), (Severity, String)>,
     summary: String,
 }
@@ -138,7 +138,7 @@ impl HealthWatch {
         let leaders = counts.found_after.iter().sum();
         if let Some(leader) = leader.filter(|_| leaders != self.leaders) {
             self.leaders = leaders;
-            // It begins with Java's words.
+            // It begins with ZooKeeper's wording.
             let role = if role == Role::Leading { "LEADING" } else { "FOLLOWING" };
             info!(
                 "{role} - LEADER ELECTION TOOK - {} MS; {}",

@@ -1,7 +1,7 @@
-//! Carries out a change from the console, or closes a session, as a client of this server.
+//! An in-process client that executes console writes and closes sessions.
 //!
-//! A reactor gets one end of a socket pair, with the address and the identities of the console's
-//! user. So the change is checked and audited like any other, and needs no port.
+//! A reactor gets one end of a socket pair, with the address and identities of the console user.
+//! The request is thus authorised and audited like any other, and needs no port.
 
 use crate::clients::connection::Accepted;
 use crate::clients::tasks::{ReactorTask, Tasks};
@@ -36,7 +36,7 @@ pub enum Change<'a> {
     Members { lines: &'a str, version: i64 },
 }
 
-/// Why a change was not carried out.
+/// Why a change was not executed.
 pub enum ChangeError {
     Refused(ErrorCode),
     /// The server does not answer.
@@ -49,7 +49,7 @@ impl From<io::Error> for ChangeError {
     }
 }
 
-/// Carries out a change for the user with this address and these identities.
+/// Executes a change for the user with this address and these identities.
 ///
 /// # Errors
 /// The server refuses the change or does not answer.

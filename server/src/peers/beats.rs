@@ -1,9 +1,8 @@
-//! The thread of the election connections, which sends and answers the member's signs of life
+//! The election thread, which owns the election connections and exchanges heartbeats
 //! (`life-does-not-queue`).
 //!
-//! It never takes the core or the tree, so no work for a client can make it late. Votes need the
-//! core: they wait in [`ElectionLinks`] for the thread of the peers, which also sends its own
-//! there.
+//! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
+//! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.
 
 use super::election_links::ElectionLinks;
 use super::questions::Questions;
@@ -29,7 +28,7 @@ impl SharedElection {
     /// `open` gets the poll in which the connections are to be, and what wakes it.
     ///
     /// # Errors
-    /// The system has no poll for us.
+    /// The poll instance cannot be created.
     pub fn open(
         open: impl FnOnce(&Registry, &Arc<Wakeup>) -> ElectionLinks,
     ) -> io::Result<(Arc<Self>, Poll)> {
@@ -57,7 +56,7 @@ pub struct Beats {
     pub poll: Poll,
     pub election: Arc<SharedElection>,
     pub vitals: Arc<Vitals>,
-    /// Wakes the thread of the peers.
+    /// Wakes the peer thread.
     pub peers: Arc<Wakeup>,
 }
 
@@ -73,8 +72,8 @@ impl Beats {
                 links.on_event(registry, event, now_ms);
             }
             links.tick(registry, now_ms);
-            // The clock is read behind the beats: a grant must not seem to have come before it was
-            // made.
+            // Read the clock after the heartbeats, so that a grant never appears to arrive before
+            // it was requested.
             let now_ms = self.host.now().mono_ms;
             let answers = links
                 .take_beats()

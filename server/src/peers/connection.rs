@@ -1,16 +1,14 @@
-//! What every connection between two servers has in common, for both ports and both directions. Its
-//! stages:
+//! Socket setup for election and quorum connections. A connection passes through these stages:
 //!
 //! 1. *Connect*: [`super::dial`] and [`super::listen`] return a [`Connection`].
-//! 2. *TLS*: if it is configured, both sides show certificates.
-//! 3. *First message*: on the election port the opening tells the server's number. The quorum port
-//!    has none.
-//! 4. *SASL*: the server that connects logs in.
+//! 2. *TLS*, if configured, with certificates on both sides.
+//! 3. *Initial message* with the server id, on the election port only.
+//! 4. *SASL*, if configured: the connecting server authenticates.
 //! 5. *Open*: notifications or packets.
 //!
-//! The stages before the last one are [`super::stages`]. They wait for the peer, so
-//! [`super::handshakes`] gives each connection a thread of its own. Connections without protection
-//! skip it: their first message is handled like the ones that follow.
+//! The handshake stages ([`super::stages`]) block, so [`super::handshakes`] runs them on one thread
+//! per connection. Without TLS and SASL no thread is needed, and the initial message is read like
+//! any other.
 
 use super::transport::Transport;
 use oxkeeper_net::mio::event::Source;

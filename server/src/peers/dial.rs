@@ -133,7 +133,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         self.dials.contains_key(&to)
     }
 
-    /// Begins to connect to a server, unless that is under way. [`Self::take_events`] tells the
+    /// Begins to connect to a server, unless that is in progress. [`Self::take_events`] tells the
     /// outcome.
     pub fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
         if self.is_dialing(to) {

@@ -1,14 +1,13 @@
-//! The connections of the election port: one for each pair of servers, opened by the one with the
-//! higher number.
+//! Manages the election connections, like ZooKeeper's `QuorumCnxManager`: one per pair of servers,
+//! opened by the one with the higher id.
 //!
-//! A server with something to send connects and sends its opening, which tells its number. If the
-//! other side has the higher number, the connection is closed again and the other side connects
-//! back. Notifications go over the connection that is kept, each behind its length. Only the newest
-//! notification for a server is queued, and the last one is repeated on a new connection.
+//! A server with something to send connects and sends an initial message (the *opening*) with its
+//! id. If the other side has the higher id, it closes the connection and connects back. Only the
+//! newest notification for a server is queued, and the last one is resent on a new connection.
 //!
-//! `oxkeeper_zab::Election` gives the notifications their meaning, and `oxkeeper_zab::Vitals` the
-//! beats between them. Nothing here blocks. Any program can connect to this port: a violation of
-//! the protocol ends its own connection, and the limits below bound the memory.
+//! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Vitals` the
+//! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
+//! only that connection, and the limits below bound memory use.
 
 pub(super) mod letters;
 
@@ -36,8 +35,8 @@ use std::time::Duration;
 
 /// Accepted connections without an opening. A new one replaces the oldest.
 const MOST_UNIDENTIFIED: usize = 64;
-/// Servers outside the configuration: joiners, and observers without a number. A new one replaces
-/// the oldest.
+/// Servers outside the configuration: joiners, and observers without an id. A new one replaces the
+/// oldest.
 const MOST_GUESTS: usize = 64;
 /// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
 const MOST_RECEIVED: usize = 100;
@@ -48,7 +47,7 @@ const READS_PER_TURN: usize = 16;
 const SCRATCH_BYTES: usize = 16 << 10;
 /// Java's pause between attempts to bind.
 const BIND_PAUSE_MS: u64 = 1000;
-/// The next address of a server is tried after this time, while the earlier attempts go on.
+/// The next address of a server is tried after this time, while the earlier attempts continue.
 const NEXT_ADDRESS_MS: u64 = 250;
 /// Time for a server to connect back. Another opening within it would make the server drop the
 /// connection it is opening.
@@ -58,10 +57,10 @@ const PROTECTED_CONNECT_BACK_MS: u64 = 3000;
 /// Bounds of the pause before a server is dialed again: an eighth of the age of the queued
 /// notification. Java waits for the next notification, which may take a minute after a partition.
 const REDIAL_MS: (u64, u64) = (250, 5000);
-/// Bounds of the pause after a refused login, which doubles with each. They are those of Java's
-/// elections, which set its pauses.
+/// Bounds of the pause after an authentication failure, which doubles with each. They are those of
+/// Java's elections, which set its pauses.
 const REFUSED_MS: (u64, u64) = (250, 60_000);
-/// Interval at which beats make a server be dialed.
+/// The minimum interval between connection attempts triggered by heartbeats.
 const BEAT_DIAL_MS: u64 = 1000;
 /// A connection is replaced if sent bytes stay unacknowledged for this long beyond the silence
 /// timeout.
@@ -107,7 +106,7 @@ pub struct ElectionLinks {
     links: BTreeMap<Token, Link>,
     dialer: Dialer<Sid>,
     listeners: Listeners,
-    /// `None`: connections are not protected.
+    /// `None`: connections use neither TLS nor SASL.
     handshakes: Option<Handshakes<Sid>>,
     /// Connections with more to read than one turn allows.
     unfinished: BTreeSet<Token>,
@@ -116,9 +115,9 @@ pub struct ElectionLinks {
     /// Number for the next observer that has none.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
-    /// The beats of this turn, which bounds them.
+    /// The heartbeats of this turn, which bounds them.
     beats: Vec<(Sid, Beat)>,
-    /// The letters of this turn.
+    /// The RPC frames of this turn.
     letters: Vec<(Sid, letters::Letter)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
@@ -136,13 +135,13 @@ struct Remote {
     /// The one open connection.
     link: Option<Token>,
     redial_at_ms: Option<u64>,
-    /// When a beat may cause the next dial.
+    /// When a heartbeat may cause the next dial.
     beat_dial_ms: u64,
-    /// Until then it may connect back, after it has got our opening, or need not hear from us,
-    /// after a refused login.
+    /// No connection attempt is made before this time, while waiting for the server to connect back
+    /// or after an authentication failure.
     silent_until_ms: u64,
-    /// Attempts in a row that a login has ended: ours, or probably that of the other side, which
-    /// has not connected back.
+    /// Consecutive authentication failures: ours, or presumably the other side's if it has not
+    /// connected back.
     refusals: u32,
     warned_at_ms: Option<u64>,
     /// The addresses in its opening.
@@ -166,7 +165,7 @@ struct Link {
 /// The stages of a connection after it has been made.
 #[derive(Clone, Copy)]
 enum Stage {
-    /// Sends our opening to a server with a higher number, and is closed then.
+    /// Sends our opening to a server with a higher id, and is closed then.
     Introducing {
         to: Sid,
         deadline_ms: u64,
@@ -247,9 +246,9 @@ impl ElectionLinks {
         self.handshakes = Some(handshakes);
     }
 
-    /// Takes over the committed configuration and the proposed one. Listeners move if our own
-    /// addresses have changed; connections stay. A server that has left the ensemble keeps its
-    /// addresses, as in Java.
+    /// Adopts the committed configuration and the proposed one. Listeners move if our own addresses
+    /// have changed; connections stay. A server that has left the ensemble keeps its addresses, as
+    /// in Java.
     pub fn set_config(&mut self, registry: &Registry, config: &Config, next: Option<&Config>) {
         self.members.clear();
         let configs = self.listed.iter().chain(next).chain([config]);
@@ -307,8 +306,8 @@ impl ElectionLinks {
         }
     }
 
-    /// Sends a beat if that is possible at once. Otherwise it is dropped, since the next one says
-    /// more.
+    /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
+    /// it.
     pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
         let remote = self.remote(registry, beat.to());
         let Some(token) = remote.link else {
@@ -326,7 +325,7 @@ impl ElectionLinks {
         }
     }
 
-    /// Returns the beats since the last call, each with the server at the other end of its
+    /// Returns the heartbeats since the last call, each with the server at the other end of its
     /// connection.
     pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
         std::mem::take(&mut self.beats)
@@ -634,7 +633,7 @@ impl ElectionLinks {
         }
     }
 
-    /// Takes over protected connections, whose first messages have been exchanged.
+    /// Takes over TLS or SASL connections, whose first messages have been exchanged.
     fn finish_handshakes(&mut self, registry: &Registry, now_ms: u64) {
         let Some(handshakes) = &mut self.handshakes else { return };
         for Finished { dialled, address, outcome } in handshakes.take_finished(registry, now_ms) {
@@ -714,7 +713,7 @@ impl ElectionLinks {
         } else if sid > self.me {
             self.keep(registry, token, sid, now_ms);
         } else {
-            // We have the higher number and connect back. The other side no longer uses an earlier
+            // We have the higher id and connect back. The other side no longer uses an earlier
             // connection.
             self.drop_link(registry, token);
             let remote = self.remote(registry, sid);
@@ -818,16 +817,16 @@ impl ElectionLinks {
         }
     }
 
-    /// Closes the connection over which a server with a higher number has got our opening, and
-    /// gives it time to connect back.
+    /// Closes the connection over which a server with a higher id has got our opening, and gives it
+    /// time to connect back.
     fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
         debug!("Sent the initial message to server {to}; it has the higher id and connects back");
         self.drop_link(registry, token);
         let is_protected = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
             if is_protected {
-                // We may have refused its login, and will do so again whenever we make it connect
-                // back.
+                // We may have refused its authentication, and will do so again whenever we make it
+                // connect back.
                 return remote.wait_longer(PROTECTED_CONNECT_BACK_MS, now_ms);
             }
             remote.silent_until_ms = now_ms + CONNECT_BACK_MS;
@@ -880,7 +879,7 @@ impl ElectionLinks {
 }
 
 impl Remote {
-    /// Plans the next attempt, each time after twice as long.
+    /// Schedules the next attempt with exponential backoff.
     fn wait_longer(&mut self, first_ms: u64, now_ms: u64) {
         let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(REFUSED_MS.1);
         self.refusals = self.refusals.saturating_add(1);

@@ -1,9 +1,8 @@
-//! Handshakes of protected connections, each on a thread of its own: the peer may be slow, and so
-//! may a KDC.
+//! Runs each TLS and SASL handshake on its own thread, because the peer or the KDC may be slow.
 //!
-//! At most [`MOST_ACCEPTED`] peers are served at once, and others wait. While they do, a peer that
-//! takes longer than [`SLOW_MS`] is dropped, so that silent ones hold nobody up for long. Both
-//! numbers are lower if descriptors are scarce.
+//! At most [`MOST_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
+//! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
+//! block others. The connection limits shrink when file descriptors are scarce.
 
 use super::connection::Connection;
 use super::dial::Dialled;
@@ -28,8 +27,7 @@ const DESCRIPTORS_OF_RUNNING: usize = 3;
 const MOST_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
-/// The least limit for a handshake, however short the ticks are: the first one of a JVM takes
-/// seconds.
+/// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
 const LEAST_LIMIT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
@@ -56,7 +54,7 @@ pub struct Handshakes<K> {
     security: Arc<LinkSecurity>,
     port: Port,
     limit_ms: u64,
-    /// The hosts of all members, which may log in.
+    /// The hosts of all members, which may authenticate.
     hosts: Arc<[String]>,
     reports: Arc<Queue<Report<K>>>,
     /// By number, the oldest first.

@@ -1,7 +1,7 @@
-//! One connection between a learner and the server that feeds it: the packets to send, and the
-//! socket.
+//! One quorum connection between a learner and its leader or observer master: the socket and its
+//! send queue.
 //!
-//! Any thread may send. Reading is left to the thread of the peers (`readers`).
+//! Any thread may send. Only the peer thread reads (`readers`).
 
 use super::traffic::{Counts, PacketHistory, QueueMeter, Traffic};
 use super::transport::Transport;
@@ -56,9 +56,9 @@ struct Socket {
 struct State {
     /// The bytes in [`Socket::sending`].
     sending_bytes: usize,
-    /// Encoded packets behind those.
+    /// Encoded packets after those.
     out: WriteBuffer,
-    /// Packets behind the encoded ones.
+    /// Packets after the encoded ones.
     queue: PacketQueue,
     /// The queue is held back until the synchronisation has been sent.
     is_synchronising: bool,

@@ -1,8 +1,8 @@
 //! The open links with learners and with a leader, which all threads may send on.
 //!
 //! Packets are queued under the core's lock, so that they keep the core's order, and sent after it
-//! has been released. What a socket does not take at once is sent by the thread of the peers when
-//! the socket is writable.
+//! has been released. What a socket does not take at once is sent by the peer thread when the
+//! socket is writable.
 
 use super::link::Link;
 use super::progress::{Progress, progress_packet};
@@ -26,10 +26,10 @@ use std::time::Duration;
 const LOG_ATTEMPTS: usize = 50;
 const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A task for the thread of the peers.
+/// A task for the peer thread.
 pub enum Task {
     /// Any step but [`PeerStep::Send`] and [`PeerStep::Synchronise`], which the calling thread
-    /// carries out itself.
+    /// executes itself.
     Step(PeerStep),
     /// Adopts a proposed or committed configuration.
     Config(ConfigStep),
@@ -49,7 +49,7 @@ pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
 pub struct Links {
     links: Mutex<HashMap<LinkId, Arc<Link>>>,
     pub tasks: Arc<Queue<Task>>,
-    /// Wakes the thread of the peers.
+    /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
     /// A snapshot from the leader that has not been installed yet.
     pub received: Mutex<Option<Received>>,
@@ -91,7 +91,7 @@ impl Links {
         self.lock().get(&id).cloned()
     }
 
-    /// Hands a task to the thread of the peers.
+    /// Hands a task to the peer thread.
     pub fn submit(&self, task: Task) {
         let _ = self.tasks.push(task);
     }
@@ -131,8 +131,8 @@ impl Links {
         self.submit(Task::Step(PeerStep::Close { link: id }));
     }
 
-    /// Synchronises a learner from the files, on a thread of its own. Other packets of the link are
-    /// held back until then.
+    /// Synchronises a learner from the files, on its own thread. Other packets of the link are held
+    /// back until then.
     pub fn synchronise(
         self: &Arc<Self>,
         id: LinkId,

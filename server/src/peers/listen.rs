@@ -1,5 +1,5 @@
-//! Accepts connections of other servers: resolves and binds this server's addresses, and tries
-//! again where that fails.
+//! Listens for connections from other servers: resolves and binds this server's addresses, with
+//! retries.
 
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
@@ -24,8 +24,8 @@ pub struct ListenOptions {
     pub most_attempts: u32,
     /// Whether an address that cannot be bound is left alone while another one is bound.
     pub is_one_enough: bool,
-    /// Connections that have not said who they are, while descriptors are plenty. A turn accepts a
-    /// quarter of them, so that a server is read, and answered, before a crowd can replace it.
+    /// The limit on unidentified connections while file descriptors are plentiful. One iteration
+    /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
     pub most_strangers: usize,
     pub socket: SocketOptions,
 }
@@ -36,7 +36,7 @@ pub enum ListenEvent {
     Failed { address: HostPort, error: io::Error },
 }
 
-/// Warns that a connection which has not said who it is has given way to a new one.
+/// Warns that an unidentified connection was evicted by a new one.
 pub fn note_replaced_stranger(address: SocketAddr) {
     static REPLACED: Seldom = Seldom::new();
     if let Some(more) = REPLACED.allow() {
@@ -141,7 +141,7 @@ impl Listeners {
         ports.chain(self.lookups.next_timer_ms()).min()
     }
 
-    /// Notes that connections are waiting. Returns false if the token is not one of a listener.
+    /// Records that connections are waiting. Returns false if the token is not one of a listener.
     pub fn on_event(&mut self, token: Token) -> bool {
         for port in &mut self.ports {
             if let PortState::Open { token: own, accept_at_ms, .. } = &mut port.state

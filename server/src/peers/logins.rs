@@ -1,4 +1,5 @@
-//! Logins between servers (`quorum.auth.*`): what the JAAS file says about them.
+//! SASL authentication between servers (`quorum.auth.*`): loads the credentials from the JAAS file
+//! and starts each exchange.
 
 use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
 use crate::system::failure::Failure;
@@ -16,16 +17,16 @@ use std::path::Path;
 /// The host in a service principal that stands for that of the dialled server.
 const ANY_HOST: &str = "_HOST";
 
-/// How servers log in to each other.
+/// How servers authenticate to each other.
 pub struct Logins {
-    /// Whether a server that connects must log in.
+    /// Whether a server that connects must authenticate.
     pub are_required: bool,
     acceptor: Acceptor,
-    /// `None`: this server does not log in to others.
+    /// `None`: this server does not authenticate to others.
     initiator: Option<Initiator>,
 }
 
-/// How this server logs in elsewhere.
+/// How this server authenticates elsewhere.
 enum Initiator {
     Digest { user: String, password: String },
     Kerberos { login: oxkeeper_kerberos::Initiator, target: ServicePrincipal },
@@ -51,7 +52,7 @@ impl ServicePrincipal {
     }
 }
 
-/// Why this server cannot log in by a module.
+/// Why this server cannot authenticate by a module.
 #[derive(Debug, thiserror::Error)]
 enum InitiatorError {
     #[error("the login module needs username and password; add both")]
@@ -62,7 +63,7 @@ enum InitiatorError {
 
 impl Logins {
     /// Reads the JAAS file. As in Java, both of its sections must be right even where they are not
-    /// used yet. Returns `None` if servers do not log in.
+    /// used yet. Returns `None` if servers do not authenticate.
     ///
     /// # Errors
     /// The file or one of its sections is missing or wrong. The exit code is Java's.
@@ -113,12 +114,12 @@ impl Logins {
         }))
     }
 
-    /// Whether this server logs in to others.
+    /// Whether this server authenticates to others.
     pub fn has_initiator(&self) -> bool {
         self.initiator.is_some()
     }
 
-    /// Begins the login of a server that has connected. `hosts` are those of the members.
+    /// Begins the authentication of a server that has connected. `hosts` are those of the members.
     pub fn accept(&self, hosts: &[String]) -> QuorumAcceptor {
         match &self.acceptor {
             Acceptor::Digest(users) => {
@@ -137,8 +138,8 @@ impl Logins {
         }
     }
 
-    /// Begins to log in to the server on this host. Returns `None` if this server does not log in.
-    /// May wait for a KDC.
+    /// Begins to authenticate to the server on this host. Returns `None` if this server does not
+    /// authenticate. May wait for a KDC.
     ///
     /// # Errors
     /// Kerberos has no credentials for this server.

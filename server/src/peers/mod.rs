@@ -1,11 +1,11 @@
-//! The connections with other servers, and the thread that owns them.
+//! Networking between servers, and the peer thread that drives it.
 //!
-//! Members elect a leader over the election port ([`election_links`]). The leader then opens its
-//! quorum port, and learners connect to it ([`links`]). Both kinds of connections are made by
-//! `dial` and `listen`, and pass through the stages that `connection` lists.
+//! Servers elect a leader over the election port ([`election_links`]). The leader then opens its
+//! quorum port, and learners connect to it ([`links`]). `dial` and `listen` create both kinds of
+//! connection, and `connection` lists their stages.
 //!
-//! This thread reads packets and passes them to the core in batches. Most packets are sent by the
-//! thread that caused them. The election connections have a thread of their own (`beats`).
+//! The peer thread reads packets and passes them to the core in batches. Most packets are sent by
+//! the thread that produced them. The election connections have their own thread (`beats`).
 
 mod beats;
 mod connection;
@@ -67,22 +67,22 @@ const MOST_LINKS: usize = 1024;
 const NEXT_ADDRESS_MS: u64 = 1000;
 /// Pause between attempts to bind the quorum port.
 const BIND_PAUSE_MS: u64 = 200;
-/// Links that have not said who they are. A new one replaces the oldest, so that leaked connections
-/// keep no learner out.
+/// Links that have not identified themselves. A new one replaces the oldest, so that leaked
+/// connections keep no learner out.
 const MOST_UNIDENTIFIED: usize = 256;
 
-/// The part of the running server that the thread of the peers uses.
+/// The part of the running server that the peer thread uses.
 pub trait Host: Send + Sync {
     fn now(&self) -> Now;
     fn is_stopping(&self) -> bool;
     /// When the core needs an [`Input::Tick`].
     fn next_timer_ms(&self) -> Option<u64>;
-    /// Passes these inputs to the core and carries out what follows.
+    /// Passes these inputs to the core and executes what follows.
     fn handle_inputs(&self, now: Now, inputs: &mut Vec<Input>);
     /// Whether the leader has sent more than the disk has taken, and should not be read for a
     /// while.
     fn is_log_behind(&self) -> bool;
-    /// Moves the port for clients to another address.
+    /// Moves the client port to another address.
     fn move_client_port(&self, address: SocketAddr);
 }
 
@@ -100,7 +100,7 @@ impl PeerSockets {
     /// `security` protects the links, if they are protected.
     ///
     /// # Errors
-    /// The system has no poll for us.
+    /// The poll instance cannot be created.
     pub fn open(
         ensemble: &EnsembleConfig,
         security: Option<Arc<LinkSecurity>>,
@@ -121,7 +121,7 @@ impl PeerSockets {
     }
 }
 
-/// The thread of the peers.
+/// The peer thread.
 pub struct Peers {
     host: Arc<dyn Host>,
     poll: Poll,
@@ -132,7 +132,7 @@ pub struct Peers {
     dialer: Dialer<LinkId>,
     /// The quorum port, open while this server leads or feeds observers.
     listeners: Listeners,
-    /// `None`: links are not protected, and open as soon as they are connected.
+    /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
     /// [`MOST_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
@@ -359,7 +359,7 @@ impl Peers {
         }
     }
 
-    /// Moves the port for clients to where the configuration has it. Open connections stay.
+    /// Moves the client port to where the configuration has it. Open connections stay.
     fn move_client_port(&mut self) {
         let config = self.ensemble.listed.as_ref().unwrap_or(&self.ensemble.config);
         let own = config.members.get(&self.ensemble.my_id);
@@ -500,7 +500,7 @@ impl Peers {
         self.inputs.push(Input::LinkUp { link: id });
     }
 
-    /// Takes what has come in on the election connections.
+    /// Handles what has arrived on the election connections.
     fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
         let mut links = self.election.lock();
         let (received, changes, failure) =

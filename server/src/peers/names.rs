@@ -32,7 +32,7 @@ type Callback = Box<dyn FnOnce(&[SocketAddr]) + Send>;
 struct Names {
     /// The last answer for each name.
     last: BTreeMap<String, Vec<SocketAddr>>,
-    /// Lookups that are under way.
+    /// Lookups that are in progress.
     pending: BTreeMap<String, Pending>,
 }
 
@@ -178,7 +178,7 @@ fn look_up_by(
     }
 }
 
-/// Queries on a thread of its own, which continues after the limit and keeps the answer for later
+/// Queries on its own thread, which continues after the limit and keeps the answer for later
 /// lookups.
 fn query_within(
     host: &str,

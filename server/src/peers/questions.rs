@@ -1,9 +1,8 @@
-//! Lets a member ask the others a question and collect their answers. What these mean is left to
-//! the caller.
+//! RPC between servers: sends an opaque request to other servers and collects their responses.
 //!
-//! They travel on the election connections, which join all members, need no further port or option,
-//! and have the TLS and SASL of the links. Signs of life use the same connections, so an answer is
-//! fetched in parts, one for each round trip: a beat never waits behind a whole answer.
+//! It uses the election connections, which already connect all servers with quorum TLS and SASL, so
+//! it needs no extra port or option. Heartbeats share these connections. To avoid delaying them, a
+//! response is fetched in chunks, one per round trip.
 
 use super::PeerSockets;
 use super::beats::SharedElection;
@@ -33,8 +32,8 @@ const TAKING_MS: u64 = 1500;
 const PART_MS: u64 = 5000;
 /// Time for all answers.
 const ALL_MS: u64 = 15_000;
-/// For so long a member that has ignored a question gets no further one on the same connection.
-/// Nobody then waits for it again, and no crowd of questions can push votes out of its queue.
+/// A server that has ignored a request gets no more on that connection for this long. This spares
+/// callers the timeout, and keeps requests from pushing votes out of its queue.
 const IGNORED_MS: u64 = 5000;
 /// Interval at which a question is tried again that could not be sent.
 const RETRY: Duration = Duration::from_millis(20);
@@ -56,8 +55,8 @@ pub struct Asked {
     pub question: Bytes,
 }
 
-/// What the asking threads share with the thread of the election connections. Its lock comes after
-/// that of the connections.
+/// What the asking threads share with the election thread. Its lock comes after that of the
+/// connections.
 #[derive(Default)]
 pub struct Questions {
     state: Mutex<State>,
@@ -67,10 +66,10 @@ pub struct Questions {
 #[derive(Default)]
 struct State {
     last_id: u64,
-    /// For each open question of ours, the latest letter of each member.
+    /// For each open question of ours, the latest RPC frame of each member.
     open: BTreeMap<u64, BTreeMap<Sid, Letter>>,
     held: VecDeque<(Sid, u64, Bytes)>,
-    /// Takes a question without blocking, or returns false.
+    /// Handles a question without blocking, or returns false.
     desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
     /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
     membership_desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
@@ -80,7 +79,7 @@ struct State {
 }
 
 impl Questions {
-    /// Handles the letters that have arrived. Never waits.
+    /// Handles the RPC frames that have arrived. Never waits.
     pub(super) fn hear(&self, links: &mut ElectionLinks, registry: &Registry, now_ms: u64) {
         for (from, letter) in links.take_letters() {
             let reply = unpoisoned(self.state.lock()).hear(from, letter);
@@ -287,7 +286,7 @@ impl Members {
         });
     }
 
-    /// Waits a moment for letters about a question, and returns them.
+    /// Waits a moment for RPC frames about a question, and returns them.
     fn wait(&self, id: u64) -> BTreeMap<Sid, Letter> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
         let waited = self.0.questions.arrived.wait_timeout_while(self.state(), RETRY, has_none);
@@ -318,7 +317,7 @@ mod tests {
             let answer: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
             let (mut state, mut exchange, mut parts) = (State::default(), exchange(), 0);
             state.held.push_back((Sid(1), 7, answer.clone().into()));
-            // Neither another member nor an offset behind the end gets anything.
+            // Neither another member nor an offset after the end gets anything.
             assert_eq!((state.part(Sid(3), 7, 0), state.part(Sid(1), 7, usize::MAX)), (None, None));
             let mut more = Letter::new(Kind::More, 7);
             while exchange.outcome.is_none() {

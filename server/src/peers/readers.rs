@@ -1,4 +1,4 @@
-//! Reads the open links, and turns their bytes into inputs of the core.
+//! Reads the quorum connections, and decodes packets and snapshots into inputs for the core.
 
 use super::Host;
 use super::link::Link;
@@ -27,7 +27,7 @@ const PACKET_OVERHEAD_BYTES: usize = 64 << 10;
 /// Limit for packets of a learner that is not identified yet. The first one has some tens of bytes.
 const UNIDENTIFIED_BYTES: usize = 16 << 10;
 
-/// The open links, as the thread of the peers reads them.
+/// The open links, as the peer thread reads them.
 pub struct Readers {
     links: Arc<Links>,
     store: Arc<Mutex<Store>>,
@@ -48,7 +48,7 @@ struct Reader {
     /// Set from the leader's request for reports until NEWLEADER.
     progress: Option<Progress>,
     is_readable: bool,
-    /// The other side has closed the connection. Reading goes on until it returns the end.
+    /// The other side has closed the connection. Reading continues until it returns the end.
     is_closed_by_peer: bool,
 }
 
@@ -100,7 +100,7 @@ impl Readers {
         self.readers.insert(reader.link.id, reader);
     }
 
-    /// Returns the accepted links that have not said who they are, the oldest first.
+    /// Returns the accepted links that have not identified themselves, the oldest first.
     pub fn unidentified(&self) -> Vec<(LinkId, SocketAddr)> {
         let mut unidentified: Vec<_> = self
             .readers

@@ -1,4 +1,4 @@
-//! What protects the links between servers: TLS, and logins by SASL.
+//! Loads the TLS and SASL settings for connections between servers.
 
 use super::logins::Logins;
 use crate::system::failure::Failure;
@@ -10,7 +10,7 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The protection of all links, for the life of the process.
+/// The quorum TLS and SASL settings, fixed for the life of the process.
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
     pub logins: Option<Logins>,
@@ -19,7 +19,8 @@ pub struct LinkSecurity {
 }
 
 impl LinkSecurity {
-    /// Reads the files that the configuration names. Returns `None` if links are not protected.
+    /// Reads the files that the configuration names. Returns `None` if links use neither TLS nor
+    /// SASL.
     ///
     /// # Errors
     /// One of the files is missing or wrong.

@@ -1,4 +1,5 @@
-//! The stages of a protected connection before it is open, on a thread that may wait for the peer.
+//! The blocking handshake of one connection between servers: TLS, the initial message, then SASL.
+//! It runs on its own thread.
 
 use super::connection::Connection;
 use super::logins::Logins;
@@ -19,8 +20,8 @@ const SOCKET: Token = Token(0);
 const STOP: Token = Token(1);
 const SCRATCH_BYTES: usize = 16 << 10;
 
-/// Time for a server that has connected to the election port to begin its login, if it need not log
-/// in. One that does not may have nothing to say before it hears from us.
+/// Time for a server that has connected to the election port to begin its authentication, if it
+/// need not authenticate. One that does not may have nothing to say before it hears from us.
 const OPTIONAL_LOGIN_WAIT: Duration = Duration::from_secs(2);
 
 /// Ends the wait of a handshake from another thread.
@@ -44,8 +45,8 @@ pub struct Refused {
     /// The peer has not sent a byte, as port scans and health checks do. False on a port for TLS
     /// alone, where Java logs them, too.
     pub is_silent: bool,
-    /// One of the two sides has refused the other's login, or we have nothing to log in with. The
-    /// next attempt will hardly fare better.
+    /// One of the two sides has refused the other's authentication, or we have nothing to
+    /// authenticate with. The next attempt will hardly fare better.
     pub is_login_refused: bool,
 }
 
@@ -62,7 +63,7 @@ pub struct Ready {
     pub connection: Connection,
     /// The first message of a server that has connected to the election port.
     pub opening: Option<Opening>,
-    /// What the peer has sent behind the handshake.
+    /// What the peer has sent after the handshake.
     pub received: Vec<u8>,
 }
 
@@ -221,7 +222,7 @@ impl Stages {
     /// Says why there is no TLS with the peer.
     fn refuse(&mut self, error: &SessionError) -> String {
         self.is_insecure = *error == SessionError::NotTls;
-        // Java's words, which others look for.
+        // ZooKeeper's wording, which others look for.
         if self.is_insecure {
             format!("Blocked insecure connection attempt: {error}")
         } else {
@@ -251,8 +252,8 @@ impl Stages {
         }
     }
 
-    /// Sends the greeting, and logs in if we do so. The first packet of the login is made before
-    /// anything is sent, since a KDC may be slow and the peer's time is limited.
+    /// Sends the greeting, and authenticates if we do so. The first packet of the authentication is
+    /// made before anything is sent, since a KDC may be slow and the peer's time is limited.
     fn log_in(
         &mut self,
         logins: Option<&Logins>,
@@ -291,7 +292,7 @@ impl Stages {
         }
     }
 
-    /// Lets the peer log in. One that need not do so may say nothing at all, or close the
+    /// Lets the peer authenticate. One that need not do so may say nothing at all, or close the
     /// connection after its first message.
     fn admit(
         &mut self,
@@ -306,7 +307,7 @@ impl Stages {
             has_begun |= !unsent.is_empty();
             let sent = self.send(&mut unsent);
             let address = self.connection.address;
-            // Java's words, which others look for.
+            // ZooKeeper's wording, which others look for.
             match progress.map_err(|error: QuorumError| {
                 format!("Failed to authenticate using SASL: {error}")
             })? {

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Instant, SystemTime};
 
-/// Counts packets as Java does: received ones from the first ACK on, sent ones from behind
+/// Counts packets as Java does: received ones from the first ACK on, sent ones from after
 /// LEADERINFO on.
 #[derive(Default)]
 pub struct Counts {
@@ -59,7 +59,7 @@ impl QueueMeter {
         }
     }
 
-    /// Records the length of the queue behind its first packet, before the socket takes some.
+    /// Records the length of the queue after its first packet, before the socket takes some.
     pub fn record_size(&self) {
         if let Some((recorder, learner)) = &self.recorder
             && self.packets > 0
@@ -103,7 +103,7 @@ impl PacketHistory {
     }
 
     fn add(capacity: usize, packets: &mut VecDeque<(SystemTime, PacketKind)>, kind: PacketKind) {
-        // Ten beats a second would soon be all that is left.
+        // Ten heartbeats a second would soon be all that is left.
         if kind == PacketKind::BEAT {
             return;
         }

@@ -1,4 +1,4 @@
-//! The bytes of a connection between servers, over TLS or not.
+//! The byte stream of a connection between servers, with optional TLS.
 
 use crate::tls::{Phase, Session, SessionError};
 use log::warn;
@@ -121,7 +121,7 @@ impl Source for Transport {
 /// A session that is open.
 struct Tls {
     session: Session,
-    /// What the peer has said and nobody has read; the first `taken` bytes have been.
+    /// Decrypted input, of which the first `taken` bytes have been read.
     plain: Vec<u8>,
     taken: usize,
     /// Encrypted bytes that the socket has not taken.
@@ -167,7 +167,7 @@ impl Tls {
 }
 
 fn broken(socket: &Stream, error: &SessionError) -> io::Error {
-    // The peer's verdict on our certificate may come behind the handshake, and no other message
+    // The peer's verdict on our certificate may come after the handshake, and no other message
     // tells of it.
     let peer =
         socket.peer_address().map_or_else(|_| "a server".to_owned(), |address| address.to_string());

@@ -1,4 +1,4 @@
-//! The members of an ensemble, and this server among them.
+//! Reads and validates the `server.N` lines, `myid`, and the options that an ensemble requires.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::value::clamp;
 use crate::{EnsembleConfig, MemberOptions, dynamic, ensemble, rows};
 
-/// Session ids begin with the server's number. 255 marks the owners of TTL nodes.
+/// Session ids begin with the server's id. 255 marks the owners of TTL nodes.
 const LARGEST_EXTENDED_ID: i64 = 254;
 
 impl Loader {
@@ -64,8 +64,8 @@ impl Loader {
         None
     }
 
-    /// Returns the members in the files beside zoo.cfg, or in the copy beside the history if that
-    /// is later.
+    /// Returns the members in the files next to zoo.cfg, or in the copy in the data directory if
+    /// that is later.
     pub(super) fn later_members(
         &mut self,
         files: Config,

@@ -1,4 +1,4 @@
-//! When an election is decided, and which vote is the better one.
+//! Compares votes and decides when an election is over.
 
 use super::{Election, ElectionOutput, Phase, vote_of};
 use crate::notification::Notification;
@@ -80,7 +80,7 @@ impl Election {
         self.refused.get(&vote.leader) == Some(&vote.zxid)
     }
 
-    /// Returns whether the leader of a server that has decided has handed over since.
+    /// Returns whether the leader of a server that has decided has transferred leadership since.
     pub(super) fn has_departed(&self, vote: &Vote) -> bool {
         self.departed
             .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
@@ -118,8 +118,8 @@ impl Election {
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
-    /// Returns whether a quorum of the configuration in force has decided for this vote. Java also
-    /// asks for a quorum of the proposed one, and stays outside if its members never follow.
+    /// Returns whether a quorum of the active configuration has decided for this vote. Java also
+    /// asks for a quorum of the proposed one, and cannot join if its members never follow.
     pub(super) fn is_led(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
         let is_granted =
@@ -155,14 +155,14 @@ impl Election {
     }
 
     /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in
-    /// the configuration in force comes last. Servers that do not know the proposed configuration
+    /// the active configuration comes last. Servers that do not know the proposed configuration
     /// never vote for that one.
     pub(super) fn rank(&self, vote: &Vote) -> (i64, i64, bool, Sid) {
         let (peer_epoch, zxid, leader) = vote.rank();
         (peer_epoch, zxid, self.quorum.weight(leader) != 0, leader)
     }
 
-    /// Returns whether a server has weight in the configuration in force or, unlike in Java, in the
+    /// Returns whether a server has weight in the active configuration or, unlike in Java, in the
     /// proposed one. A server that holds more than the others votes for none of them; if the
     /// proposed configuration needs its vote, it must be able to lead.
     pub(super) fn may_lead(&self, sid: Sid) -> bool {

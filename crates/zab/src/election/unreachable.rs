@@ -43,7 +43,7 @@ impl Unreachable {
         CONNECT_TIMEOUT_MS << self.failures.min(16)
     }
 
-    /// Notes that this server serves under a leader.
+    /// Records that this server serves under a leader.
     pub(super) fn reached(&mut self, leader: Sid) {
         self.failed_ms.remove(&leader);
         self.failures = 0;

@@ -1,5 +1,5 @@
-//! How a learner logs, acknowledges and commits transactions, and what else an upstream sends to
-//! one that is up to date.
+//! The learner's side of the broadcast phase: logs, acknowledges and commits transactions, and
+//! handles the other packets that follow UPTODATE.
 
 use super::{Following, Stage};
 use crate::config::Config;
@@ -11,12 +11,12 @@ use bytes::Buf;
 use log::warn;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
 
-/// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove
-/// that the tree is.
+/// With a ZooKeeper leader, this many consecutive digest mismatches with the same difference prove
+/// that the tree has diverged.
 const PROOF: u32 = 3;
 
 impl Following {
-    /// Takes a packet behind UPTODATE.
+    /// Handles a packet after UPTODATE.
     pub(super) fn serve(
         &mut self,
         now_ms: u64,
@@ -68,7 +68,7 @@ impl Following {
         Ok(())
     }
 
-    /// Answers a PING: with the sessions if it asks for them, as those of Java's leaders do, and
+    /// Answers a PING: with the sessions if it asks for them, as those of ZooKeeper leaders do, and
     /// otherwise at once.
     fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         let heartbeat = Heartbeat::decode(packet.data.as_deref());
@@ -116,7 +116,7 @@ impl Following {
     }
 
     /// Commits a reconfiguration. COMMITANDACTIVATE carries the leader of the new configuration,
-    /// INFORMANDACTIVATE also the transaction behind it.
+    /// INFORMANDACTIVATE also the transaction after it.
     pub(super) fn commit_and_activate(
         &mut self,
         shared: &mut Shared,
@@ -204,7 +204,7 @@ impl Following {
     /// leader counts them one by one, and drops a follower that leaves one out.
     pub(super) fn acknowledge(&mut self, shared: &mut Shared) {
         // `durable-before-acknowledged`: the leader may commit on this ACK and answer its client,
-        // so the proposal has to survive a power cut here.
+        // so the proposal has to survive a power failure here.
         let history = &shared.history;
         let durable =
             if mutant!(LogNotAwaited) { history.last_logged() } else { history.durable() };
@@ -224,10 +224,10 @@ impl Following {
         self.acknowledged = durable;
     }
 
-    /// Asks for a snapshot because the tree is not the leader's, once for each leader: if digests
-    /// still differ then, the leader's own are wrong. Java's leaders announce a wrong one now and
-    /// then, sometimes several in a row, each wrong by another number. So of theirs [`PROOF`] in a
-    /// row count that differ by the same.
+    /// Requests a snapshot after a digest mismatch, at most once per leader: if digests still
+    /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
+    /// digests, even consecutively, but each is off by a different amount. With them, [`PROOF`]
+    /// equal differences in a row are required.
     pub(super) fn diverged(
         &mut self,
         shared: &mut Shared,

@@ -1,4 +1,4 @@
-//! How a learner takes over the leader's history: DIFF, TRUNC or SNAP, the transactions behind it,
+//! The learner's side of synchronisation: DIFF, TRUNC or SNAP, the transactions that follow,
 //! NEWLEADER and UPTODATE.
 
 use super::{Following, Stage};
@@ -14,7 +14,7 @@ use log::{info, warn};
 use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid, mutant};
 
 impl Following {
-    /// Takes DIFF, TRUNC or SNAP.
+    /// Handles DIFF, TRUNC or SNAP.
     pub(super) fn decide(
         &mut self,
         now_ms: u64,
@@ -67,8 +67,8 @@ impl Following {
                     self.ask_for_snapshot(now_ms, shared);
                     return Ok(());
                 }
-                // `committed-stays`, also under a Java leader, which has not compared the
-                // histories. Observers are exempt: an observer master may be behind the one that
+                // `committed-stays`, also under a ZooKeeper leader, which has not compared the
+                // histories. Observers are exempt: an observer master may lag behind the one that
                 // has fed this observer before.
                 if !self.is_observer
                     && committed.is_some_and(|committed| committed.zxid > packet.zxid)
@@ -118,13 +118,13 @@ impl Following {
         self.connect_again(now_ms, shared);
     }
 
-    /// Returns whether a Java leader may send a DIFF in place of this snapshot, if it hears only of
-    /// what is committed here.
+    /// Returns whether reporting only the committed zxid could make a ZooKeeper leader send a DIFF
+    /// instead of this snapshot.
     fn may_hide_tail(&self, shared: &Shared) -> bool {
-        // Once a Java leader has proposed something, it answers a tail of an earlier epoch with
-        // SNAP instead of TRUNC. A snapshot would disconnect all kept clients (`only-forward`). So
-        // the learner connects again, names its last committed transaction, and removes the tail
-        // itself (`compare_tail`).
+        // Once a ZooKeeper leader has proposed something, it answers a tail of an earlier epoch
+        // with SNAP instead of TRUNC. A snapshot would disconnect all kept clients
+        // (`only-forward`). So the learner connects again, names its last committed transaction,
+        // and removes the tail itself (`compare_tail`).
         let has_tail =
             shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
         has_tail
@@ -182,15 +182,15 @@ impl Following {
         Ok(())
     }
 
-    /// Waits for transactions, once the history here is the beginning of the leader's committed
-    /// one.
+    /// Starts receiving transactions, once the local history is a prefix of the leader's committed
+    /// history.
     fn begin_transactions(&mut self, now_ms: u64, shared: &Shared) {
         self.stage = Stage::CatchingUp;
         self.committed = self.common.unwrap_or(shared.history.last_logged());
         self.heard(now_ms, shared);
     }
 
-    /// Takes a packet between DIFF, TRUNC or SNAP and UPTODATE.
+    /// Handles a packet between DIFF, TRUNC or SNAP and UPTODATE.
     pub(super) fn catch_up(
         &mut self,
         now_ms: u64,
@@ -230,7 +230,7 @@ impl Following {
         }
     }
 
-    /// Takes NEWLEADER: the history is complete, and becomes that of the epoch.
+    /// Handles NEWLEADER: the history is complete, and becomes that of the epoch.
     fn new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         if packet.zxid != epoch_zxid(self.epoch) {
             return Err("NEWLEADER has the wrong epoch");
@@ -253,7 +253,7 @@ impl Following {
         Ok(())
     }
 
-    /// Returns whether the leader's history, as far as it has come in, holds what is committed
+    /// Returns whether the leader's history, as far as it has arrived, holds what is committed
     /// here.
     fn compare_committed(&self, shared: &Shared) -> Answer {
         let Some(committed) = shared.history.last_committed_on_disk() else {
@@ -283,7 +283,7 @@ impl Following {
 
     fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
         debug_assert!(!shared.is_replacing(), "staged-until-complete");
-        // Java's followers acknowledge NEWLEADER a second time, which leaders ignore.
+        // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Serving;
         self.heard(now_ms, shared);
@@ -314,8 +314,8 @@ impl Following {
     }
 }
 
-/// Reads the configuration in NEWLEADER. Like Java, takes less than two bytes for none, and goes on
-/// without one that it cannot read.
+/// Reads the configuration in NEWLEADER. Like Java, takes less than two bytes for none, and
+/// continues without one that it cannot read.
 fn read_config(shared: &Shared, data: Option<&[u8]>) -> Option<Config> {
     let data = data.filter(|data| data.len() > 1 && shared.options.reconfig_enabled)?;
     let text = std::str::from_utf8(data).ok()?;

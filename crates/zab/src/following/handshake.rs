@@ -1,4 +1,5 @@
-//! How a learner connects and promises the leader's epoch, or refuses to.
+//! The learner's side of discovery: connects to the leader, and accepts (promises) or rejects its
+//! epoch.
 
 use super::{Following, Stage};
 use crate::catch_up::WANTS_DIFF;
@@ -17,8 +18,8 @@ const DIAL_ATTEMPTS: u32 = 9;
 ///
 /// [`PeerOptions::dial_pause_ms`]: crate::PeerOptions::dial_pause_ms
 const FIRST_PAUSE_MS: u64 = 10;
-/// So many links in a row that end before LEADERINFO show that the leader refuses this server. One
-/// or two also end that way when the leader gives up its role.
+/// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
+/// server. One or two also occur when the leader steps down.
 const REFUSALS: u32 = 3;
 
 impl Following {
@@ -39,8 +40,8 @@ impl Following {
         }
     }
 
-    /// Returns that the leader's vote does not count, if it is new and has not gone on for two
-    /// ticks after the promise of a member.
+    /// Reports that the leader's own vote does not count, if the leader is a new server and has
+    /// made no progress for two ticks after an existing member's ACKEPOCH.
     pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let is_leader_new =
             self.is_upstream_ours && !self.was_upstream_member && !self.is_upstream_established;
@@ -57,7 +58,7 @@ impl Following {
             && shared.unanswered.is_some_and(is_repeated)
     }
 
-    /// Notes that the leader cannot be reached. An observer just tries the next observer master.
+    /// Records that the leader cannot be reached. An observer just tries the next observer master.
     pub(super) fn note_unreachable(&self, shared: &mut Shared) {
         if !self.is_fed() {
             shared.meet(Obstacle::Unreachable(self.upstream.sid));
@@ -122,7 +123,7 @@ impl Following {
         shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
     }
 
-    /// Takes LEADERINFO, and promises the epoch unless a later one was promised.
+    /// Handles LEADERINFO, and promises the epoch unless a later one was promised.
     pub(super) fn leader_info(
         &mut self,
         shared: &mut Shared,
@@ -194,9 +195,9 @@ impl Following {
     /// Answers LEADERINFO, now that the promise is durable.
     pub(super) fn promise(&mut self, now_ms: u64, shared: &mut Shared) {
         let counts = shared.promise_counts(self.was_upstream_member);
-        // The answer cannot be taken back. After a power cut, a new server and a stale one may be
-        // up a moment before the voter that has the latest writes, and would elect a leader without
-        // them. So a new server waits up to a tick for the voters that it has not heard
+        // The answer cannot be taken back. After a power failure, a new server and a stale one may
+        // be up a moment before the voter that has the latest writes, and would elect a leader
+        // without them. So a new server waits up to a tick for the voters that it has not heard
         // (`newcomer-waits`), unless its answer cannot elect anybody.
         let is_everybody_known = shared.standing != Standing::New
             || shared.is_allowed_by_operator
@@ -213,7 +214,7 @@ impl Following {
         }
     }
 
-    /// Checks again whether the promise of a new server counts, after a vote has come in or time
+    /// Checks again whether the promise of a new server counts, after a vote has arrived or time
     /// has passed.
     ///
     /// # Errors
@@ -233,7 +234,7 @@ impl Following {
         Ok(())
     }
 
-    /// Sends ACKEPOCH with the epoch of the history, or with -1 for a promise that does not count.
+    /// Sends ACKEPOCH with the current epoch, or with -1 for a promise that does not count.
     fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
         debug_assert!(
             current == -1 || shared.accepted == self.epoch,
@@ -242,7 +243,7 @@ impl Following {
         );
         // A promise that counts must name the true end of the log, so that the candidate can check
         // that it lacks nothing. One that does not count may name less: zxid 0 makes the leader
-        // send a snapshot, and `common` hides a tail from a Java leader.
+        // send a snapshot, and `common` hides a tail from a ZooKeeper leader.
         self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };

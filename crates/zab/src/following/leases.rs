@@ -1,4 +1,5 @@
-//! The learner's side of the beats: whether it holds a lease, and whether its leader is silent.
+//! The learner's side of the lease protocol: renews the lease over the quorum connection, relays
+//! heartbeats for observers, and tracks when the leader was last heard from.
 
 use super::Following;
 use crate::beat::Beat;
@@ -7,7 +8,7 @@ use crate::shared::Shared;
 use oxkeeper_proto::mutant;
 
 impl Following {
-    /// Takes what the upstream says about leases, in UPTODATE or in a PING.
+    /// Applies the lease settings that the upstream sent in UPTODATE or a PING.
     pub(super) fn take_terms(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
         let was_leased = std::mem::replace(&mut self.terms, terms).grants_leases;
         shared.is_stalled = terms.is_stalled;
@@ -28,7 +29,7 @@ impl Following {
         }
     }
 
-    /// Whether the leader grants leases, and is left soon when it falls silent.
+    /// Whether the leader grants leases, which also enables fast failure detection.
     pub fn is_leased(&self) -> bool {
         self.terms.grants_leases
     }
@@ -38,7 +39,7 @@ impl Following {
         self.terms.grants_leases || self.terms.is_frequent
     }
 
-    /// Does for the lease what needs the link.
+    /// Updates the lease state and sends a renewal request over the quorum connection.
     pub(super) fn keep_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut vitals = shared.vitals.lock();
         if self.terms.is_frequent {
@@ -52,9 +53,9 @@ impl Following {
             now_ms,
             self.is_leased() && self.feeding.as_ref().is_some_and(|feeding| feeding.has_unleased()),
         );
-        // The lease is also asked for over the link, where the answer may be late. ZooKeeper does
+        // Also renew over the quorum connection, although replies may be slow there. ZooKeeper does
         // not need the election connection between elections, so a firewall that drops it must not
-        // cost any client here either.
+        // disconnect clients here either.
         let renewal = vitals.renewal(now_ms);
         drop(vitals);
         if let Some(beat) = renewal {
@@ -62,7 +63,7 @@ impl Following {
         }
     }
 
-    /// Takes a grant that has come over the link, or passes it on to the observer that it is for.
+    /// Handles a grant that has come over the link, or passes it on to the observer that it is for.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, packet: Packet) {
         match (Beat::of_packet(&packet), &self.feeding) {
             (Some(beat), Some(feeding)) if beat.to != shared.me() => {
@@ -73,8 +74,8 @@ impl Following {
         }
     }
 
-    /// Tells the leader how far the report that was just sent reaches, for this learner and for the
-    /// observers that it feeds.
+    /// Tells the leader up to which time the session report just sent is complete, for this learner
+    /// and for its observers.
     pub fn end_report(&mut self, shared: &mut Shared) {
         let of_observers =
             self.feeding.as_mut().map(|feeding| feeding.take_ends_of_reports()).unwrap_or_default();
@@ -84,11 +85,11 @@ impl Following {
         }
     }
 
-    /// When the leader was heard last, on the link or by a beat. An observer master may be cut off
-    /// itself, so its packets count only where there are no beats.
+    /// When the leader was heard last, on the link or by a heartbeat. An observer master may be
+    /// partitioned itself, so its packets count only where there are no heartbeats.
     pub fn last_heard_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms = if self.is_fed() && self.is_leased() { 0 } else { self.heard_ms };
-        // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
+        // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the link.
         let by_beat_ms =
             if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(self.leader) };
         on_link_ms.max(by_beat_ms)

@@ -1,4 +1,5 @@
-//! How an established leader proposes and commits transactions, reconfigurations among them.
+//! The leader's side of the broadcast phase: proposes transactions, counts ACKs and commits,
+//! including reconfigurations.
 
 use super::Leading;
 use crate::config::Config;
@@ -81,10 +82,10 @@ impl Leading {
         shared.history.add(zxid, payload);
     }
 
-    /// Takes a learner's ACK.
+    /// Handles a learner's ACK.
     pub(super) fn acknowledged(&mut self, shared: &mut Shared, at: usize, zxid: Zxid) {
-        // Counter 0 is the second acknowledgement of NEWLEADER. A Java follower also acknowledges
-        // the transactions of its catch-up, which are committed already.
+        // Counter 0 is the second acknowledgement of NEWLEADER. A ZooKeeper follower also
+        // acknowledges the transactions of its catch-up, which are committed already.
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
             return;
         }
@@ -131,10 +132,10 @@ impl Leading {
     }
 
     /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
-    /// too, if it comes later. The oracle speaks for the configuration in force only.
+    /// too, if it comes later. The oracle speaks for the active configuration only.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
         // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
-        // power cut took the proposal from its log, less than a quorum would have it.
+        // power failure took the proposal from its log, less than a quorum would have it.
         let history = &shared.history;
         let own = if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_standalone {

@@ -1,4 +1,5 @@
-//! How a leader is established: a quorum connects, promises a new epoch, and catches up.
+//! Establishes an elected leader: a quorum connects, accepts (promises) a new epoch, and
+//! synchronises.
 
 use super::{Leading, Phase};
 use crate::config::Config;
@@ -16,11 +17,11 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 const MAX_EPOCH: i64 = i32::MAX as i64;
 
 /// The size of `first_links` from which only members are added. A server outside the configuration
-/// can claim any server number, so the map would otherwise grow without bound.
+/// can claim any server id, so the map would otherwise grow without bound.
 const MOST_FIRST_LINKS: usize = 1024;
 
 impl Leading {
-    /// Takes a learner's first packet.
+    /// Handles a learner's first packet.
     pub(super) fn register(
         &mut self,
         now_ms: u64,
@@ -45,9 +46,9 @@ impl Leading {
         match self.phase {
             Phase::Discovery => self.discover(now_ms, shared),
             _ if self.is_worth_an_election(shared, &self.learners[at]) => {
-                // The learner has promised an epoch that never came about, and could not follow
-                // this leader. Java leaves it outside for as long as the leader lives; an election
-                // costs less than a member.
+                // The learner has accepted a higher epoch that was never established, so it cannot
+                // follow this leader. ZooKeeper locks it out until the next leader; an election is
+                // cheaper than losing a voter.
                 shared.epoch_floor = shared.epoch_floor.max(self.learners[at].accepted);
                 Err("a follower has accepted a higher epoch")
             }
@@ -58,7 +59,7 @@ impl Leading {
         }
     }
 
-    /// Returns whether a learner is a voter that only its promise of a later epoch keeps outside.
+    /// Returns whether the learner is a voter that could join but for its higher accepted epoch.
     fn is_worth_an_election(&self, shared: &Shared, learner: &Learner) -> bool {
         // With `oxkeeper.autoReconfig` a follower becomes a voter only after it has joined.
         let will_vote = shared.options.founder.is_some() && !learner.is_observer;
@@ -69,8 +70,9 @@ impl Leading {
             return false;
         }
         // `stranger-deposes-nobody`: a server with the files of another ensemble may have any
-        // epoch, and would stay outside after an election, too. So a leader that serves resigns
-        // only for a learner that has described its history, and whose history fits this one.
+        // epoch, and would be unable to join after an election, too. So a leader that serves
+        // resigns only for a learner that has described its history, and whose history fits this
+        // one.
         let is_of_this_history = |past: &Past| {
             past.current <= self.epoch
                 && compare_histories(&shared.history, past, true) != Answer::Lacks
@@ -107,9 +109,9 @@ impl Leading {
                 ..shared.config.clone()
             });
         }
-        // LEADERINFO goes out while this promise is still on its way to the disk, so that the
-        // fsyncs of all members overlap. That is safe, since `finish_discovery` waits for it: if a
-        // crash loses the promise, this server has not led in that epoch.
+        // LEADERINFO goes out while this promise is still being written to disk, so that the fsyncs
+        // of all members overlap. That is safe, since `finish_discovery` waits for it: if a crash
+        // loses the promise, this server has not led in that epoch.
         debug_assert!(!shared.has_pending_epoch(), "epoch-promised-once: stale accepted epoch");
         shared.accept(self.epoch);
         self.phase = Phase::Promises;
@@ -122,7 +124,7 @@ impl Leading {
         Ok(())
     }
 
-    /// Goes on when the disk has carried out a step.
+    /// Continues when the disk has executed a step.
     pub(super) fn done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
         match self.phase {
             Phase::Promises => self.finish_discovery(now_ms, shared),
@@ -140,7 +142,7 @@ impl Leading {
         self.learners.inform(now_ms, shared, at, self.epoch, is_established);
     }
 
-    /// Takes a learner's ACKEPOCH.
+    /// Handles a learner's ACKEPOCH.
     pub(super) fn promised(
         &mut self,
         now_ms: u64,
@@ -288,7 +290,7 @@ impl Leading {
         }
     }
 
-    /// Takes a learner's acknowledgement of NEWLEADER.
+    /// Handles a learner's acknowledgement of NEWLEADER.
     pub(super) fn caught_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         let learner = &mut self.learners[at];
         learner.stage = Stage::CaughtUp;

@@ -20,13 +20,14 @@ use oxkeeper_proto::mutant;
 /// How long a leader looks for a successor, milliseconds. A server's second address is tried after
 /// one second.
 const SURVEY_MS: u64 = 1500;
-/// Servers before 0.3.0 cannot be checked. They are trusted only when so little of that is left.
+/// Servers before 0.3.0 cannot be probed. They become eligible when this much of [`SURVEY_MS`]
+/// remains.
 const TRUST_MS: u64 = 1200;
 /// How long it then waits for its last commits, milliseconds.
 const LIMIT_MS: u64 = 1000;
 /// The round trips of a survey with TLS and SASL, which add to its limit.
 const SURVEY_ROUND_TRIPS: u64 = 8;
-/// How long it waits for those to hang up that it has told, milliseconds.
+/// How long the leader waits for the notified followers to disconnect.
 const GOODBYE_MS: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,14 +117,14 @@ impl Leading {
         }));
     }
 
-    /// Takes the answer of a follower to a probe.
+    /// Handles the answer of a follower to a probe.
     pub(super) fn take_probe(&mut self, shared: &Shared, at: usize, packet: &Packet) {
         if let (Some(hand_over), Some(answer)) = (&mut self.hand_over, Probe::of_packet(packet)) {
             hand_over.survey.hear(shared, self.learners[at].sid, answer);
         }
     }
 
-    /// Takes the outcome of a probe of this leader.
+    /// Handles the outcome of a probe of this leader.
     pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
         if let Some(HandOver { survey, .. }) = self.hand_over.as_deref_mut()
             && let Some(reached) = survey.prober.take(shared, input)
@@ -136,7 +137,7 @@ impl Leading {
         self.hand_over.iter_mut().for_each(|hand_over| hand_over.survey.prober.close(shared));
     }
 
-    /// Takes the next steps of a transfer, if one is under way.
+    /// Takes the next steps of a transfer, if one is in progress.
     ///
     /// # Errors
     /// The role ends.
@@ -206,8 +207,8 @@ impl Leading {
         now_ms < it.deadline_ms
     }
 
-    /// Returns whether a follower could take over, or `to` if that is one, while this server goes
-    /// on as a follower.
+    /// Returns whether a follower could take over, or `to` if that is one, while this server
+    /// continues as a follower.
     pub fn may_hand_over(&self, shared: &Shared, to: Option<Sid>) -> bool {
         self.candidates(shared, to).next().is_some()
             && self.may_have_successor(shared, Departure::Follow)
@@ -264,7 +265,7 @@ impl Leading {
     }
 }
 
-/// Returns whether a learner hears who leads next.
+/// Returns whether the learner is notified of the successor.
 fn was_told(learner: &Learner) -> bool {
     learner.stage == Stage::Serving && learner.past.is_some()
 }

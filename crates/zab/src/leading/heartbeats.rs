@@ -1,9 +1,10 @@
-//! The leader's side of the beats: whether leases are granted, and whether a quorum still answers.
+//! The leader's side of the lease protocol: decides whether to grant leases, and detects the loss
+//! of its quorum.
 //!
-//! Leases and the short time of silence go together, and are used only while every voter that is
-//! connected takes part. A follower on ZooKeeper keeps a silent leader for syncLimit and serves its
-//! clients meanwhile. A faster election could end their sessions before they know, and may lack a
-//! quorum without it.
+//! Leases and fast failure detection are enabled together, and only while every connected voter
+//! supports them. A ZooKeeper follower waits syncLimit for a silent leader and serves clients
+//! meanwhile. A faster election could expire their sessions without their knowledge, and might lack
+//! a quorum without that follower.
 
 use super::Leading;
 use crate::beat::Beat;
@@ -15,7 +16,7 @@ use oxkeeper_proto::mutant;
 
 #[derive(Default)]
 pub(super) struct Heartbeats {
-    /// When the learners are looked at again, milliseconds.
+    /// When the learners are next checked.
     next_ms: u64,
     /// Since when the learners are told to hold leases, milliseconds.
     leased_since_ms: Option<u64>,
@@ -47,13 +48,13 @@ impl Leading {
             && self.all_voters(shared, |l| l.takes_leases)
     }
 
-    /// Returns whether the role is about to end as planned, so that followers are expected to hang
-    /// up.
+    /// Returns whether the role is about to end as planned, so that followers are expected to
+    /// disconnect.
     pub(super) fn is_departing(&self) -> bool {
         self.is_deposed || self.is_draining()
     }
 
-    /// Decides whether leases are used, and tells the vitals who may have one.
+    /// Enables or disables leases, and updates which learners may get one.
     pub(super) fn update_leases(&mut self, now_ms: u64, shared: &Shared) {
         let is_leased = self.may_lease(shared);
         let since_ms = &mut self.heartbeats.leased_since_ms;
@@ -67,10 +68,10 @@ impl Leading {
         vitals.confirm(now_ms);
     }
 
-    /// Looks at the learners, ten times a second.
+    /// Updates the leases and checks the quorum, ten times a second.
     ///
     /// # Errors
-    /// Links have timed out, and the rest are no quorum.
+    /// The learners that are still connected do not form a quorum.
     pub(super) fn beat(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if now_ms < self.next_heartbeat_ms(shared) {
             return Ok(());
@@ -91,7 +92,8 @@ impl Leading {
         let Some(since_ms) = since_ms else { return false };
         let timeout_ms = shared.silence_timeout_ms();
         !self.is_quorum(shared, |learner| {
-            // `life-does-not-queue`: a beat counts, too, since large writes can block the link.
+            // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
+            // link.
             let by_beat_ms =
                 if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(learner.sid) };
             let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
@@ -103,14 +105,14 @@ impl Leading {
 
     /// Ends the role at once if the link that has ended was needed for the quorum. Its followers
     /// have stopped, or have elected another leader while this one was paused. With an oracle the
-    /// leader may go on alone, which the next round of PINGs decides.
+    /// leader may continue alone, which the next round of PINGs decides.
     pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
         let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
         let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
         if is_left && !mutant!(LeadsWithoutLinks) { Err(NOT_FOLLOWED) } else { Ok(()) }
     }
 
-    /// Answers a beat that has come over a link.
+    /// Answers a heartbeat that has come over a link.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
         let answer =
             Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
@@ -119,8 +121,8 @@ impl Leading {
         }
     }
 
-    /// Sends UPTODATE. A learner with a lease is asked for its sessions at once, since none can
-    /// expire before it has named them.
+    /// Sends UPTODATE. A learner with a lease is asked for a session report at once, because no
+    /// session can expire before its first one.
     pub(super) fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
         let heartbeat = self.heartbeat_for(shared, &self.learners[at], false);
         self.learners[at].heard(now_ms);
@@ -145,8 +147,8 @@ impl Leading {
         }
     }
 
-    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that Java's leaders
-    /// send, too.
+    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that ZooKeeper
+    /// leaders send, too.
     pub(super) fn ping_for(
         &self,
         shared: &Shared,

@@ -1,8 +1,8 @@
-//! Whether an established leader can commit. The answer goes into its PINGs and into the health of
-//! all members; nothing in the protocol depends on it.
+//! Detects that an established leader cannot commit. PINGs carry the result to the health checks of
+//! all servers; the protocol does not depend on it.
 //!
-//! The leader looks once in each round of PINGs, so that a write pays nothing for it. It counts
-//! rounds rather than time, because a pause of its own process then counts as one round only.
+//! The check runs once per PING round, which keeps it off the write path. It counts rounds rather
+//! than time, so that a pause of this process counts as only one round.
 
 use super::Leading;
 use crate::learner::Learner;
@@ -27,7 +27,7 @@ pub(crate) struct Standstill {
 }
 
 impl Standstill {
-    /// Notes how far the work is; `None` if there is none.
+    /// Records how far the work is; `None` if there is none.
     fn look(&mut self, position: Option<Zxid>) {
         let stands = position.is_some() && position == self.position;
         *self = Self { position, rounds: if stands { self.rounds + 1 } else { 0 } };
@@ -43,8 +43,8 @@ impl Standstill {
 }
 
 impl Leading {
-    /// Looks whether commits stand still, or would: if the logs of so many voters stand still that
-    /// the others are no quorum, the next write cannot succeed, although none may be waiting now.
+    /// Checks whether commits are stalled, or would be: if the voters whose logs still advance do
+    /// not form a quorum, the next write cannot succeed.
     pub(super) fn watch_progress(&mut self, shared: &mut Shared) {
         if !self.is_established() || self.is_departing() {
             return;
@@ -61,7 +61,7 @@ impl Leading {
             true => has_own_log,
             false => self.learners.iter().any(|learner| learner.sid == sid && logs(learner)),
         };
-        // With an oracle, the leader needs no follower once it has been granted to go on alone.
+        // With an oracle, the leader needs no follower once it has been granted to continue alone.
         let can_commit = shared.is_quorum(can_log) || (shared.oracle == Some(true) && has_own_log);
         shared.is_stalled = self.commits.is_stall(tick_ms) || !can_commit;
     }

@@ -53,7 +53,7 @@ impl Survey {
         }
     }
 
-    /// Takes the answer of a voter.
+    /// Handles the answer of a voter.
     pub fn hear(&mut self, shared: &Shared, from: Sid, answer: Probe) {
         match answer {
             Probe::Port(candidate) if shared.quorum.is_voter(candidate) => {

@@ -1,4 +1,5 @@
-//! How a leader answers `sync`, and the PINGs that confirm it.
+//! Answers `sync` requests. A round of PINGs first confirms that a quorum still follows this
+//! leader, so that a deposed leader cannot allow stale reads (`sync-confirmed`).
 
 use super::Leading;
 use crate::learner::Stage;
@@ -11,7 +12,7 @@ use std::collections::VecDeque;
 
 struct PendingSync {
     origin: SyncOrigin,
-    /// The last proposal when the sync came in.
+    /// The last proposal when the sync arrived.
     after: Zxid,
     /// The round of PINGs that confirms the leader for this sync.
     round: u64,
@@ -58,7 +59,7 @@ impl Leading {
         if !self.is_established() {
             return;
         }
-        // A round that is on may have been answered before the sync came in.
+        // A round that is in progress may have been answered before the sync arrived.
         self.syncs.queue.push_back(PendingSync {
             origin,
             after: self.last_proposed,
@@ -100,7 +101,7 @@ impl Leading {
         }
     }
 
-    /// Lets syncs no longer wait for proposals that were withdrawn, whose zxids others get.
+    /// Stops syncs from waiting for withdrawn proposals, whose zxids will be reused.
     pub(super) fn forget_withdrawn(&mut self, shared: &mut Shared) {
         let last = self.last_proposed;
         self.syncs.queue.iter_mut().for_each(|sync| sync.after = sync.after.min(last));
@@ -126,7 +127,7 @@ impl Leading {
     }
 
     /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise
-    /// they only tell the learners that take leases whether there are any.
+    /// they only tell the learners that support leases whether there are any.
     pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
         for at in 0..self.learners.len() {
             let learner = &self.learners[at];
@@ -163,7 +164,7 @@ impl Leading {
         }
     }
 
-    /// Takes a learner's answer to a PING, or its wish that this leader hands over.
+    /// Handles a learner's PING reply, or its request for a leadership transfer.
     pub(super) fn pinged(&mut self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
         if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
             return self.begin_hand_over(

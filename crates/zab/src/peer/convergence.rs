@@ -1,5 +1,5 @@
-//! Ends a role that was elected and cannot get to serve (`nobody-waits-in-vain`). ZooKeeper waits
-//! for `initLimit` in these cases.
+//! Restarts the election early when the elected leader cannot become established
+//! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
 use crate::notification::Notification;
@@ -74,7 +74,7 @@ impl Peer {
             State::Following(following) if !following.is_admitted() => {
                 now_ms >= following.began_ms() + MIN_ATTEMPT_MS
             }
-            // The link has timed out while heartbeats came in over the election port.
+            // The link has timed out while heartbeats arrived over the election port.
             State::Following(following) => {
                 reason == LEADER_TIMED_OUT && following.is_leased() && !self.is_out_of_touch(now_ms)
             }

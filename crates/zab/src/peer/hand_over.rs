@@ -1,4 +1,4 @@
-//! What a server sees of a hand-over, and what it measures of the time without a leader.
+//! Reports the state of a leadership transfer, and measures the time spent without a leader.
 
 use super::{ElectionCause, Peer, State};
 use crate::quorum::Sid;
@@ -21,14 +21,13 @@ impl Peer {
         self.leaderless.map(|(_, cause)| cause)
     }
 
-    /// Whether this server leads, and a leadership transfer is under way.
+    /// Whether this server leads, and a leadership transfer is in progress.
     pub fn is_handing_over(&self) -> bool {
         matches!(&self.state, State::Leading(leading) if leading.is_handing_over())
     }
 
-    /// Returns whether [`crate::Input::HandOver`] has an effect now, with a server that goes on.
-    /// Members on Java's server and on an Oxkeeper without hand-over do not understand it, so with
-    /// one of these the answer may be no.
+    /// Returns whether [`crate::Input::HandOver`] can succeed while this server keeps running.
+    /// ZooKeeper voters, and Oxkeeper voters without leadership transfer, may prevent that.
     pub fn may_hand_over(&self, to: Option<Sid>) -> bool {
         match &self.state {
             State::Leading(leading) => {

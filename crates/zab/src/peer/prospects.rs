@@ -1,13 +1,13 @@
-//! Decides whether a server that hears no leader keeps its client connections.
+//! Decides whether a server without a leader keeps its client connections.
 //!
-//! It has the *prospect* of a leader while it reaches a quorum that can elect one, and while it is
-//! joining one. After a second without a prospect it refuses new clients. What happens to the
-//! existing ones depends on the fault:
+//! It keeps them while it has a *prospect* of a leader: it can reach a quorum that could elect one,
+//! or is already joining one. After a second without a prospect it refuses new clients. What
+//! happens to connected clients depends on the fault:
 //!
-//! - If connections were reset or refused, it closes theirs, so that they fail over
-//!   (`waiting-can-pay`).
-//! - If the network is only silent, the outage may be short. The server is *isolated*, and keeps
-//!   each client for as long as that client can still fail over (`silence-keeps-clients`).
+//! - If other servers reset or refuse connections, it disconnects the clients so that they fail
+//!   over (`waiting-can-pay`).
+//! - If packets are merely dropped, the outage may be short. The server is *isolated*, and keeps
+//!   each client as long as that client still has time to fail over (`silence-keeps-clients`).
 
 use super::{ElectionCause, Peer, State};
 use crate::lease::{self, Outage};
@@ -67,7 +67,7 @@ impl Peer {
         self.prospects.limit_ms.unwrap_or(self.sync_limit_ms())
     }
 
-    /// Notes that a role which serves clients is about to end.
+    /// Records that a role which serves clients is about to end.
     pub(super) fn note_role_end(&mut self, now_ms: u64) {
         // When the network is back, the first thing that an isolated server gets may be a reset
         // from those that gave up on it. So the age of the lease decides, not how the role ends. A
@@ -89,12 +89,12 @@ impl Peer {
         matches!(self.served, Some((_, true)))
     }
 
-    /// Returns from when a new leader counts the timeout of a session, so that no member can still
-    /// be serving its client when it expires.
+    /// Returns when a new leader starts counting a session's timeout, such that no server can still
+    /// be serving the client when it expires.
     ///
-    /// An observer that takes no lease keeps a silent leader, and its clients, for syncLimit. Among
-    /// ZooKeeper's voters that is safe, since they wait as long before they elect. Ours do not, so
-    /// their new leader makes up for it.
+    /// An observer without a lease waits syncLimit for a silent leader and keeps its clients
+    /// meanwhile. That is safe with ZooKeeper voters, which wait equally long before an election.
+    /// Oxkeeper elects sooner, so the new leader adds the difference.
     pub fn first_count_ms(&self, now_ms: u64, timeout_ms: u64) -> u64 {
         if self.election.is_none() || !self.shared.takes_leases() {
             return now_ms;
@@ -110,8 +110,7 @@ impl Peer {
         noticed_ms.max(now_ms + lease::expiry_ms(timeout_ms) - timeout_ms)
     }
 
-    /// Looks whether there is a prospect. To be called with each tick, and when a role begins or
-    /// ends.
+    /// Re-evaluates whether a leader can be expected. Call on every tick and role change.
     pub(super) fn watch_prospects(&mut self, now_ms: u64) {
         if self.election.is_none() {
             return;
@@ -119,8 +118,8 @@ impl Peer {
         let is_joining = match &self.state {
             _ if self.is_serving() => false,
             State::Leading(leading) => leading.has_quorum(),
-            // A leader that grants no leases goes on counting while this member comes back to it,
-            // however long that takes.
+            // A leader that grants no leases keeps counting session timeouts while this server
+            // reconnects to it, however long that takes.
             State::Following(following) => {
                 following.is_admitted() && self.served != Some((following.epoch(), false))
             }
@@ -151,8 +150,8 @@ impl Peer {
             _ => Outage::Unknown,
         };
         self.set_outage(now_ms, outage);
-        // A voter on ZooKeeper logs each probe, so there are none unless all took leases, and none
-        // for long.
+        // A ZooKeeper voter logs every probe, so probe only if all voters used leases, and only for
+        // a limited time.
         let is_recent = self.was_leased()
             && self
                 .leaderless

@@ -1,7 +1,7 @@
-//! What a peer leaves to the process that replaces its own (`docs/internals/reload.md`).
+//! The consensus state that is passed to the new process in a reload (`docs/internals/reload.md`).
 //!
-//! The new process starts from the files like any other. It only has to know more than they say:
-//! which end of the log its tree lacks, and on what terms the clients were served.
+//! The new process recovers from disk as usual, but needs two more facts: which logged transactions
+//! the inherited tree has not applied, and the lease under which the inherited clients were served.
 
 use super::{Peer, State};
 use crate::history::Lookup;
@@ -12,7 +12,7 @@ use oxkeeper_proto::{Mark, Milestone, Zxid};
 /// Transactions that are logged and not applied, oldest first.
 pub type Tail = Vec<(Zxid, Bytes)>;
 
-/// The terms on which a member serves its clients.
+/// The epoch and lease under which a server serves its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
     /// The epoch of its leader.
@@ -33,7 +33,7 @@ impl Tenure {
 }
 
 impl Peer {
-    /// Returns the terms of the present role; `None` unless it serves.
+    /// Returns the current epoch and lease; `None` unless the server is serving.
     pub fn tenure(&self, now_ms: u64) -> Option<Tenure> {
         let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
         let base_ms = self.lease_base_ms();
@@ -73,7 +73,7 @@ impl Peer {
         tail.any(|(_, payload)| self.shared.reconfiguration(payload).is_some())
     }
 
-    /// Whether this server is an observer that a follower feeds.
+    /// Whether this server is an observer that uses an observer master.
     pub fn is_fed(&self) -> bool {
         matches!(&self.state, State::Following(following) if following.is_fed())
     }
@@ -83,14 +83,14 @@ impl Peer {
         self.shared.ticks_ms(self.shared.options.sync_limit)
     }
 
-    /// Tells a new peer that the tree ends with `applied`, and the log goes on with `tail`. These
+    /// Tells a new peer that the tree ends with `applied`, and the log continues with `tail`. These
     /// are committed or truncated like the tail of a role that has ended.
     pub fn restore_tail(&mut self, applied: Milestone, tail: Tail) {
         self.shared.history.restore_tail(applied, tail);
     }
 
-    /// Tells a new peer that clients of an earlier process are still connected. Their lease goes
-    /// on from its old base, and the leader is asked to avoid a snapshot.
+    /// Tells a new peer that clients of an earlier process are still connected. Their lease
+    /// continues from its old base, and the leader is asked to avoid a snapshot.
     pub fn restore_tenure(&mut self, tenure: Tenure) {
         self.shared.confirmed_ms = tenure.confirmed_ms;
         self.shared.wants_diff = true;

@@ -1,12 +1,13 @@
-//! Members agree that nobody hears the leader before they leave it, so that one bad link elects
-//! nobody (`one-link-elects-nobody`).
+//! Failure detection by agreement. A learner abandons a silent leader only if other voters have
+//! lost contact too, so that one bad connection causes no election (`one-link-elects-nobody`).
 //!
-//! A member that does not hear the leader asks the voters, with each tick. Those that do not hear
-//! it either, or have no link to it, agree. A question counts as an agreement, too.
+//! After a heartbeat timeout, a server sends a `Doubt` to the voters on every tick. A voter agrees
+//! if it also gets no heartbeats, or is not connected to that leader. A voter's own query counts as
+//! agreement.
 //!
-//! A leader that hears no quorum asks in the same way. It resigns only when the answers show that
-//! its followers have left: if the network is down, no election could succeed, and its lease
-//! protects the clients in any case (`silence-is-noticed`).
+//! A leader without heartbeats from a quorum asks in the same way, and steps down only if the
+//! replies show that its followers have left. If the whole network is down no election could
+//! succeed, and the lease protects the clients either way (`silence-is-noticed`).
 
 use super::{Peer, State};
 use crate::notification::{Doubt, Notification};
@@ -24,7 +25,7 @@ const VALID_MS: u64 = 3 * HEARTBEAT_MS;
 /// milliseconds. Connections are retried every second.
 const MAX_RECONNECT_MS: u64 = 1500;
 
-/// What others say about the present leader.
+/// Tracks which voters also suspect the current leader.
 #[derive(Default)]
 pub(super) struct Doubts {
     /// When each voter has agreed last, milliseconds.
@@ -75,7 +76,7 @@ impl Peer {
         self.election.as_ref().zip(self.leader()).is_some_and(|(it, leader)| it.is_gone(leader))
     }
 
-    /// Notes for how long no quorum has answered the probes of this server.
+    /// Records for how long no quorum has answered the probes of this server.
     ///
     /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
     /// they reach the leader. An election would then restart all session timeouts for nothing.
@@ -85,8 +86,8 @@ impl Peer {
         }
     }
 
-    /// Ends a role that is out of touch if the voters agree, and asks them otherwise. To be called
-    /// with each tick.
+    /// After a heartbeat timeout, ends the role if the voters agree, and queries them otherwise.
+    /// Call on every tick.
     pub(super) fn watch_leader(&mut self, now_ms: u64) {
         let Some(leader) = self.leader().filter(|_| self.is_out_of_touch(now_ms)) else {
             self.doubts.asked_ms = None;
@@ -158,7 +159,7 @@ impl Peer {
         }
     }
 
-    /// Takes what another member says about a leader.
+    /// Handles another server's suspicion of a leader.
     pub(super) fn hear_doubt(&mut self, now_ms: u64, from: Sid, doubt: Doubt) {
         let is_own_leader = match &self.state {
             State::Following(following) => following.epoch() == doubt.epoch,

@@ -1,4 +1,4 @@
-//! What a peer tells its caller about its role, history and configuration.
+//! Accessors for a peer's role, history and configuration.
 
 use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
 use crate::config::Config;
@@ -23,12 +23,12 @@ impl Peer {
         }
     }
 
-    /// Whether this server is no member of an ensemble.
+    /// Whether this server is not a member of an ensemble.
     pub fn is_standalone(&self) -> bool {
         self.election.is_none()
     }
 
-    /// Whether an election is on. False while the last role ends or an observer pauses.
+    /// Whether an election is in progress. False while the last role ends or an observer pauses.
     pub fn is_looking(&self) -> bool {
         matches!(self.state, State::Looking)
     }
@@ -40,22 +40,22 @@ impl Peer {
         self.shared.confirmed_ms
     }
 
-    /// Whether the history with which the present role has begun decides what became of all
-    /// requests to earlier leaders (`settled-first`). Not for an observer that a follower feeds,
-    /// nor where an oracle lets one of two voters go on alone.
+    /// Whether synchronising with the current leader has determined the outcome of all requests
+    /// sent to earlier leaders (`settled-first`). False behind an observer master, and with a
+    /// quorum oracle.
     pub fn settles_requests(&self) -> bool {
         self.shared.oracle.is_none() && !self.is_fed()
     }
 
-    /// Whether the leader's next answer to a `sync` decides what became of requests that this
-    /// learner has sent it in the same epoch, on an earlier link. A leader of ours reads nothing
-    /// more from that one; Java's may.
+    /// Whether the reply to a `sync` determines the outcome of requests that were sent to the same
+    /// leader on an earlier connection. An Oxkeeper leader stops reading the old connection;
+    /// ZooKeeper may not.
     pub fn settles_by_sync(&self) -> bool {
         self.settles_requests()
             && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
     }
 
-    /// The writes of ClickHouse Keeper's dialect that this member, its leader and any observer
+    /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
     /// master between them all know, in the present or last role. They cannot change within a role.
     pub fn keeper_features(&self) -> Features {
         self.shared.keeper_features
@@ -78,20 +78,19 @@ impl Peer {
         self.shared.newer_txn
     }
 
-    /// Returns by which link a leader knows the member at the other end of `link`: the first one in
-    /// this term. What belonged to a member that has lost its link still does when it comes back.
+    /// Returns the first connection in this term of the learner on `link`. The leader uses it as
+    /// the learner's identity, so that session ownership survives a reconnect.
     #[inline]
     pub fn first_link(&self, link: LinkId) -> LinkId {
         if let State::Leading(leading) = &self.state { leading.first_link(link) } else { link }
     }
 
-    /// Returns the number of the learner at the other end of a leader's link, unless that has
-    /// ended.
+    /// Returns the id of the learner at the other end of a leader's link, unless that has ended.
     pub fn learner(&self, link: LinkId) -> Option<Sid> {
         if let State::Leading(leading) = &self.state { leading.learner(link) } else { None }
     }
 
-    /// The member's signs of life and its lease, which need a caller of their own.
+    /// The heartbeat and lease state, which a separate thread must drive.
     pub fn vitals(&self) -> &Arc<Vitals> {
         &self.shared.vitals
     }
@@ -105,8 +104,8 @@ impl Peer {
         }
     }
 
-    /// The server that this one learns from, or this server if it leads. For an observer that a
-    /// follower feeds it is that follower, as Java shows it.
+    /// The server that this one learns from, or this server if it leads. For an observer that uses
+    /// an observer master it is that follower, as Java shows it.
     pub fn upstream(&self) -> Option<Sid> {
         match &self.state {
             State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
@@ -164,12 +163,12 @@ impl Peer {
         self.shared.history.outstanding()
     }
 
-    /// The configuration in force.
+    /// The active configuration.
     pub fn config(&self) -> &Config {
         &self.shared.config
     }
 
-    /// The last configuration that was proposed. While it is not the one in force, no other may be
+    /// The last configuration that was proposed. While it is not the active one, no other may be
     /// proposed.
     pub fn last_seen_config(&self) -> &Config {
         self.shared.last_seen()
@@ -216,7 +215,7 @@ impl Peer {
         self.shared.required_founder()
     }
 
-    /// The number of this server.
+    /// The id of this server.
     pub fn me(&self) -> Sid {
         self.shared.me()
     }
@@ -226,7 +225,7 @@ impl Peer {
         self.shared.standing
     }
 
-    /// The learners that have said who they are, while leading or feeding observers.
+    /// The learners that have identified themselves, while leading or feeding observers.
     pub fn learners(&self) -> Vec<LearnerView> {
         match &self.state {
             State::Leading(leading) => leading.views().collect(),
@@ -237,7 +236,7 @@ impl Peer {
         }
     }
 
-    /// Whether this server feeds observers.
+    /// Whether this server is an observer master.
     pub fn is_observer_master(&self) -> bool {
         matches!(&self.state, State::Following(following) if following.feeding().is_some())
     }

@@ -1,4 +1,4 @@
-//! What a peer tells about its way to serving, and about writes that do not complete.
+//! Reports why a peer is not serving, or cannot commit, for the health checks.
 
 use super::{Peer, State};
 use crate::quorum::Sid;
@@ -20,8 +20,8 @@ impl Peer {
             let has_gap = self.shared.standing == Standing::Gap && !self.shared.is_observer();
             has_gap.then_some(Obstacle::Gap).or_else(|| election.obstacle())
         };
-        // A history that is being sent disproves earlier obstacles, except for the one that a
-        // learner of a Java leader finds only at its end.
+        // A running sync shows that earlier obstacles are gone. The exception is missing committed
+        // data, which with a ZooKeeper leader is detected only at the end.
         let is_advancing = matches!(step, JoinStep::Receiving(_) | JoinStep::Synchronising);
         let earlier = self
             .shared
@@ -31,7 +31,7 @@ impl Peer {
         Some(Waiting { step, obstacle })
     }
 
-    /// Returns what the present role waits for in vain.
+    /// Returns what blocks the current role, if anything.
     pub(super) fn obstacle_of_role(&self, now_ms: u64) -> Option<Obstacle> {
         match &self.state {
             State::Leading(leading) => leading.obstacle(now_ms, &self.shared),
@@ -40,13 +40,13 @@ impl Peer {
         }
     }
 
-    /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a Java
-    /// leader does not say it, and a standalone server does not look.
+    /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a
+    /// ZooKeeper leader does not say it, and a standalone server does not look.
     pub fn is_stalled(&self) -> bool {
         self.shared.is_stalled
     }
 
-    /// Notes that a server has asked for a leader.
+    /// Records that a server has asked for a leader.
     pub(super) fn note_applicant(&mut self, now_ms: u64, sid: Sid) {
         if self.shared.config.members.contains_key(&sid) {
             let first = Applicant { first_ms: now_ms, last_ms: now_ms };

@@ -1,46 +1,57 @@
-//! The leases that a leader has granted in its term, and what they mean for the expiry of sessions.
+//! The leader's record of the leases it has granted, used to decide when a session may expire.
 //!
-//! A lease is granted to a member, not to a session, so a beat has the same size whatever the
-//! number of clients. Which sessions were heard is still reported twice in a tick on the link,
-//! where a report may be late or get lost. So the leader ends a session only if every member that
-//! may have its client has either reported the client's silence, or has a lease that has run out.
+//! A client must be disconnected before its session expires, or it could keep using a lock that
+//! another client has acquired (`told-before-expiry`). The leader does not see the clients of a
+//! learner. It only gets *session reports*: twice per tick, the learner's PING reply lists the
+//! sessions that were active. Reports can be delayed or lost, so a missing one does not prove that
+//! a client is gone.
+//!
+//! Before it expires a session, the leader therefore needs one of two proofs from every learner
+//! that may be serving the client:
+//!
+//! - The learner's reports cover two thirds of the session timeout without listing the session.
+//!   By then the client has dropped the connection itself.
+//! - The learner's [`lease`] has run out, so it has closed the connection.
+//!
+//! Leases are per server, not per session, so heartbeats do not grow with the number of clients.
 
 use crate::lease::{self, Whereabouts, member_bit};
 use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Bound on the members that get leases in one term, and on their earlier stays. No more can be
-/// linked at a time.
+/// Limits `holders` and `former`. It equals the maximum number of learner connections.
 const MOST_HOLDERS: usize = 1024;
 
 pub(super) struct Grants {
     pub epoch: i64,
-    /// A time at which every voter counts as having confirmed the leader.
+    /// When this leader was elected. This is the lower bound of [`Self::confirmed_ms`].
     elected_ms: u64,
-    /// The learners that are up to date.
+    /// The directly connected learners that have finished synchronising.
     learners: Vec<Sid>,
     holders: BTreeMap<Sid, Holder>,
-    /// Earlier stays, oldest first. What a member had heard and not reported when it lost its link
-    /// or was restarted is gone, so its later reports prove nothing about the clients of that time.
-    /// Their leases have to run out.
+    /// The records of learners' previous connections, oldest first. A learner that reconnects or
+    /// restarts loses the session activity it had not reported yet. Its new reports prove nothing
+    /// about that period, so the leader waits for the old lease to run out.
     former: VecDeque<Holder>,
 }
 
-/// One stay of a member that has asked for a lease. Times are the leader's.
+/// The lease of one learner during one connection. Times are on the leader's clock, except
+/// `since_ms`.
 #[derive(Clone, Copy, Default)]
 struct Holder {
-    /// The member's own time at which the stay began.
+    /// Identifies the connection: when the learner began to request leases, on its own clock.
     since_ms: u64,
-    /// When it was last granted one. Its base is no later than that.
+    /// When the lease was last renewed. The learner counts it from this time or an earlier one.
     granted_ms: u64,
-    /// The latest time of the leader that it has echoed. It has followed until then at least.
+    /// The latest leader timestamp that the learner has echoed, which proves that it was still
+    /// following at that time.
     confirmed_ms: u64,
-    /// It has named every session that it had heard before this time. `None` before its first
-    /// report in this term, which names the clients that it has kept over the election: until then
-    /// any session may be there.
+    /// The learner has reported all session activity before this time. `None` until its first
+    /// report to this leader: it may have kept any client connected during the election.
     reported_ms: Option<u64>,
-    /// The bits of the members whose links have carried its sessions ([`Whereabouts`]).
+    /// The servers through which its reports have arrived (itself or its observer masters), as a
+    /// mask of [`member_bit`]s.
     carriers: u64,
 }
 
@@ -60,15 +71,20 @@ impl Grants {
         self.learners.extend(learners);
     }
 
-    /// Grants a lease to a member, unless the link that would carry its reports is gone, or its
-    /// observer master is silent. That lease would only keep the master's sessions from expiring.
+    /// Renews the lease of learner `to`, whose reports arrive through `via`: itself or its observer
+    /// master.
+    ///
+    /// Returns false if the table is full, `via` is disconnected, or the observer master has
+    /// stopped renewing its own lease. No reports could arrive in the last two cases, so a lease
+    /// would keep the sessions from ever expiring.
     pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
         let is_carried = self.learners.contains(&via)
             && (via == to || now_ms < self.granted_ms(via) + lease::LEAST_ANSWER_MS);
         if !is_carried || (self.holders.len() >= MOST_HOLDERS && !self.holders.contains_key(&to)) {
             return false;
         }
-        // An observer that a follower feeds keeps no clients over an election.
+        // An observer behind an observer master drops its clients during an election, so there is
+        // no need to wait for its first report.
         let holder = self.holders.entry(to).or_insert(Holder {
             since_ms,
             reported_ms: (via != to).then_some(0),
@@ -103,13 +119,13 @@ impl Grants {
         self.holders.get(&sid).map_or(0, |holder| holder.confirmed_ms).max(self.elected_ms)
     }
 
-    /// Returns when all leases have run out under which a member may still be answering the client
-    /// of this session (`told-before-expiry`).
+    /// Returns the earliest time at which the session may expire: when the last lease runs out
+    /// among the learners that may be serving its client. Returns 0 if there are none.
     pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
-        // A member may have the client if it has named the session in this term, and its reports do
-        // not yet cover the silence after which a client gives up. The report that names the
-        // session again may be stuck behind a large write, or be lost with the link. A member that
-        // has not reported at all may have kept any session over the election.
+        // A learner may be serving the client if it has reported the session to this leader, and
+        // its reports do not yet reach the client's read timeout. A newer report may be queued
+        // behind a large write, or lost with the connection. A learner that has not reported at all
+        // may have kept any client during the election.
         let may_have_client = |holder: &&Holder| match holder.reported_ms {
             Some(reported_ms) => {
                 holder.carriers & session.members != 0

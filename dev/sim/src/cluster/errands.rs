@@ -1,4 +1,4 @@
-//! Clients whose requests are stuck in one server, and which go to another one.
+//! Simulates clients that fail over while their requests are stuck in the old server.
 
 use super::*;
 

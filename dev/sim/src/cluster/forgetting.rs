@@ -1,5 +1,5 @@
-//! Transactions that only two of three members hold, of which one loses them and the other one
-//! stops. The rest must wait for that one.
+//! A data loss scenario: only two of three servers have a transaction, then one loses it and the
+//! other stops. The ensemble must wait for the stopped server.
 
 use super::histories::Change;
 use super::*;

@@ -1,6 +1,5 @@
-//! Experiments of the quiet time with clients that only hold their sessions, as the holders of
-//! locks do: partitions, slow links and costly requests. [`crate::told`] judges the expiries that
-//! follow.
+//! Quiet-phase scenarios with idle clients, such as lock holders, under partitions, slow
+//! connections and expensive requests. [`crate::told`] checks the resulting session expiries.
 
 use super::physics::Physics;
 use super::quiet_time::{Disturbed, INTERVAL_MS};

@@ -1,6 +1,6 @@
-//! A quiet time at the end of a run. Every member does all its work in each interval, as on idle
-//! machines, so that times mean something: whether a short pause or one bad link elects anybody,
-//! how soon a silent leader is left, and what a planned hand-over costs.
+//! The quiet phase at the end of a run. Servers finish all their work in every step, so timing can
+//! be checked: whether a short pause or one bad connection causes an election, how soon a silent
+//! leader is replaced, and how long a leadership transfer takes.
 
 use super::*;
 use oxkeeper_zab::Departure;

@@ -1,8 +1,7 @@
-//! The messages that carry [questions](crate::peers::questions) and their answers over the
-//! election connections.
+//! The wire format of [RPCs between servers](crate::peers::questions) on the election connections.
 //!
-//! Like a beat, a letter looks like a vote with an unknown state and without a configuration, which
-//! ZooKeeper and Oxkeeper 0.1.0 ignore.
+//! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
+//! which ZooKeeper and Oxkeeper 0.1.0 ignore.
 
 use super::ElectionLinks;
 use crate::peers::questions::MEMBERSHIP_PREFIX;
@@ -14,9 +13,9 @@ use oxkeeper_zab::Sid;
 const MAGIC: &[u8; 4] = b"oxqa";
 /// The head ends with zeros where a vote has its version and the length of its configuration.
 const HEAD_BYTES: usize = 44;
-/// No letter is added to more unsent bytes, so that votes never wait behind many.
+/// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
 const MOST_UNSENT_BYTES: usize = 32 << 10;
-/// Interval at which letters make a member be dialed.
+/// The minimum interval between connection attempts triggered by RPCs.
 const DIAL_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +48,7 @@ impl Letter {
         Self { kind, id, offset: 0, total: 0, content: Bytes::new() }
     }
 
-    /// Reads a message of the election port; `None` if it is no letter.
+    /// Reads a message of the election port; `None` if it is not an RPC frame.
     pub fn decode(message: &[u8]) -> Option<Self> {
         let (head, content) = message.split_at_checked(HEAD_BYTES)?;
         let mut head = head.strip_prefix(MAGIC)?;
@@ -86,7 +85,7 @@ impl ElectionLinks {
         link
     }
 
-    /// Sends a letter, and returns false if that is not possible at once.
+    /// Sends an RPC frame, and returns false if that is not possible at once.
     pub fn send_letter(
         &mut self,
         registry: &Registry,
@@ -107,7 +106,7 @@ impl ElectionLinks {
         true
     }
 
-    /// Returns the letters since the last call. Those of servers outside the configuration are
+    /// Returns the RPC frames since the last call. Those of servers outside the configuration are
     /// dropped, except for membership requests: their sender may be about to join, or have left.
     pub fn take_letters(&mut self) -> Vec<(Sid, Letter)> {
         let mut letters = std::mem::take(&mut self.letters);
