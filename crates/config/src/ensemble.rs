@@ -175,7 +175,8 @@ impl EnsembleConfig {
     /// Returns the addresses at which the other members reach this one.
     #[must_use]
     pub fn own_addresses(&self) -> &[MemberAddress] {
-        self.config.members.get(&self.my_id).map_or(&[], |member| &member.addresses)
+        let mut configs = [&self.config].into_iter().chain(&self.listed);
+        configs.find_map(|it| it.members.get(&self.my_id)).map_or(&[], |member| &member.addresses)
     }
 
     /// Adopts a committed configuration.

@@ -139,6 +139,8 @@ pub struct Election {
     designated: Option<Sid>,
     /// The server whose vote a new ensemble needs (`founder-takes-part`).
     pub(crate) founder: Option<Sid>,
+    /// Whether `oxkeeper.autoReconfig` is set.
+    pub(crate) auto_reconfig: bool,
     proposal: Vote,
     /// No other vote was adopted in this round.
     is_first_proposal: bool,
@@ -200,6 +202,7 @@ impl Election {
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
             founder: None,
+            auto_reconfig: false,
             proposal: nobody,
             is_first_proposal: true,
             received: BTreeMap::new(),
@@ -418,8 +421,12 @@ impl Election {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
         let is_taken = match self.config.whereabouts(self.me, &config) {
             AddressMatch::Here => true,
-            // This server has left the ensemble, or is about to join it.
-            AddressMatch::Absent => is_led,
+            // This server has left the ensemble, or is about to join it. With
+            // `oxkeeper.autoReconfig` it must not vote by its list meanwhile: the voters may need
+            // its vote for a proposed configuration, and would never agree with it on a candidate.
+            AddressMatch::Absent => {
+                is_led || (self.auto_reconfig && self.config.shares_a_member(&config))
+            }
             AddressMatch::Elsewhere => {
                 let offer = Some((from, config.version));
                 if std::mem::replace(&mut self.refused_config, offer) != offer {

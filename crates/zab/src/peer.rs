@@ -129,6 +129,7 @@ impl Peer {
             shared.outputs.clear();
         }
         let mut election = Election::new(me, shared.is_observer(), times, &shared.config);
+        election.auto_reconfig = shared.options.founder.is_some();
         election.set_config(&shared.config, Some(shared.last_seen()));
         let mut peer = Self {
             shared,

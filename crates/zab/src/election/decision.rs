@@ -175,7 +175,10 @@ impl Election {
 
     /// The vote for this server. An observer's ranks below all others.
     pub(super) fn own_vote(&self) -> Vote {
-        let leader = if self.quorum.is_voter(self.me) { self.me } else { Sid(i64::MIN) };
+        // While one voter grows to two, the second may have the longer log, and both are needed.
+        let is_candidate =
+            self.quorum.is_voter(self.me) || (self.auto_reconfig && self.may_lead(self.me));
+        let leader = if is_candidate { self.me } else { Sid(i64::MIN) };
         let (zxid, peer_epoch) = match (self.is_observer, self.candidate.has_gap) {
             (true, _) => (i64::MIN, i64::MIN),
             (false, true) => (-1, self.candidate.epoch),

@@ -154,6 +154,10 @@ impl Scaling {
                 54..90 if self.pods[host].is_none() => self.delete_volume(host),
                 _ => {}
             }
+            // Chance alone would seldom hit the short time between proposal and commit.
+            if self.cluster.is_changing() && self.random.one_in(500) {
+                self.cluster.inflict(FaultKind::Blackout, host, &mut self.random);
+            }
             self.step();
         }
         self.cluster.fault_count += 1;
@@ -223,7 +227,8 @@ impl Scaling {
         while !is_done(self) {
             if self.cluster.now.mono_ms >= deadline_ms {
                 self.cluster.note_stuck();
-                panic!("{failure} at size {}: {}", self.size, self.cluster.roles());
+                let seed = self.cluster.scenario.seed;
+                panic!("seed {seed}: {failure} at size {}: {}", self.size, self.cluster.roles());
             }
             self.step();
         }
