@@ -531,7 +531,11 @@ impl Election {
             // An observer, or an unknown server, only wants to know the leader. One that has a
             // leader gets no answer: two servers that answer such messages, as Java's do, write to
             // each other forever.
-            if notification.state == Some(PeerState::Looking) {
+            // The same would happen between two joining servers while neither has a leader.
+            let is_joining = self.auto_reconfig
+                && !self.quorum.is_voter(self.me)
+                && self.state() == PeerState::Looking;
+            if notification.state == Some(PeerState::Looking) && !is_joining {
                 self.send(from, self.round);
             }
             return;

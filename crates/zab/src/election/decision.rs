@@ -151,7 +151,20 @@ impl Election {
             true => outranks,
             false => (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader),
         };
-        self.may_lead(vote.leader) && !self.is_refused(vote) && is_preferred
+        let is_electable = !self.auto_reconfig
+            || self.quorum.is_voter(vote.leader)
+            || self.is_needed_joiner(vote.leader);
+        self.may_lead(vote.leader) && is_electable && !self.is_refused(vote) && is_preferred
+    }
+
+    /// Returns whether a server is in a proposed configuration in which the current voters are no
+    /// quorum, as when one voter grows to two. It must then be electable, since it may have the
+    /// longest log. Any other joining server would only split the vote: voters that have not seen
+    /// the proposal ignore it.
+    fn is_needed_joiner(&self, sid: Sid) -> bool {
+        self.next_quorum.as_ref().is_some_and(|next| {
+            next.is_voter(sid) && !next.is_reached(|other| self.quorum.is_voter(other))
+        })
     }
 
     /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in
@@ -175,9 +188,8 @@ impl Election {
 
     /// The vote for this server. An observer's ranks below all others.
     pub(super) fn own_vote(&self) -> Vote {
-        // While one voter grows to two, the second may have the longer log, and both are needed.
         let is_candidate =
-            self.quorum.is_voter(self.me) || (self.auto_reconfig && self.may_lead(self.me));
+            self.quorum.is_voter(self.me) || (self.auto_reconfig && self.is_needed_joiner(self.me));
         let leader = if is_candidate { self.me } else { Sid(i64::MIN) };
         let (zxid, peer_epoch) = match (self.is_observer, self.candidate.has_gap) {
             (true, _) => (i64::MIN, i64::MIN),
