@@ -105,7 +105,7 @@ enum Origin {
     File { path: PathBuf, line: usize },
     /// `-D` on the command line or in a variable.
     Definition(&'static str),
-    /// A word of the command line.
+    /// A command-line argument.
     Word,
     /// The default of a server without configuration.
     Default,
@@ -149,13 +149,14 @@ struct Loader {
     dynamic_file: Option<PathBuf>,
     /// The configuration in `<zoo.cfg>.dynamic.next`.
     last_seen: Option<Config>,
-    /// Both configurations, after a comparison with the copy beside the history.
+    /// Both configurations, after a comparison with the copy in the data directory.
     known: Option<KnownConfigs>,
     /// An error that Java notices after reading the configuration, with another exit code.
     unexpected: Option<String>,
-    /// Options that a key without effect was to turn on, and what to say of that key.
+    /// Security options that an ineffective key was meant to enable, with the message about that
+    /// key.
     wanted_protections: Vec<(String, String)>,
-    /// The protection that zoo.cfg and the `-D` words ask for, also by keys without effect.
+    /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
     wishes: Vec<Wish>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,
@@ -194,7 +195,12 @@ impl Loader {
             }
             (members, ..) => members,
         };
-        let is_distributed = members.as_ref().is_some_and(|members| self.is_distributed(members));
+        self.check_membership_options();
+        // An ensemble that has shrunk to one server stays an ensemble, so that it can grow again.
+        let has_shrunk = |members: &Config| listed.is_some() && members.version != 0;
+        let is_distributed = members
+            .as_ref()
+            .is_some_and(|members| self.is_distributed(members) || has_shrunk(members));
         let own = listed.as_ref().or(members.as_ref());
         let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own, my_id);
@@ -207,8 +213,8 @@ impl Loader {
         }
         if has_no_port && is_distributed {
             self.warn(format!(
-                "{}: clientPort is not set, so that no client can connect to this member: add the \
-                 line clientPort=2181, or ;2181 to the end of its server.N line",
+                "{}: clientPort is not set, so clients cannot connect to this server: add the \
+                 line clientPort=2181, or append ;2181 to its server.N line",
                 self.file.display()
             ));
         }

@@ -1,8 +1,7 @@
-//! Reconfigurations: the configuration that a client's change makes, or the reason why the change
-//! is refused.
+//! Validates a `reconfig` request and computes the resulting configuration.
 //!
-//! [`crate::Peer::plan`] checks whether it may be proposed now, and the ACL of `/zookeeper/config`
-//! who may ask for it.
+//! [`crate::Peer::plan`] checks whether it can be proposed now. The ACL of `/zookeeper/config`
+//! controls who may request it.
 
 use crate::config::{Config, ConfigError, HostPort, Member};
 use crate::quorum::Sid;
@@ -35,7 +34,7 @@ pub enum Refusal {
     OtherVersion,
     /// The arguments do not make a valid configuration.
     BadArguments,
-    /// The arguments end the preparation in a Java leader with an unchecked exception.
+    /// The arguments end the preparation in a ZooKeeper leader with an unchecked exception.
     Unreadable,
     /// The followers of this leader are no quorum of the new configuration.
     NoQuorum,
@@ -81,7 +80,7 @@ fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
 
 fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, Refusal> {
     if from.is_hierarchical() {
-        return refuse("an ensemble with groups can only be replaced as a whole");
+        return refuse("incremental reconfig is not supported with groups");
     }
     let mut config = from.clone();
     for sid in change.leaving.into_iter().flat_map(words) {
@@ -92,7 +91,7 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
         if let Some((other, _)) =
             config.members.iter().find(|(other, there)| **other != sid && collides(&member, there))
         {
-            return refuse(&format!("server {sid} has an address of server {other}"));
+            return refuse(&format!("server {sid} has the same address as server {other}"));
         }
         config.members.insert(sid, member);
     }
@@ -110,9 +109,7 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let member = Member::parse(sid, value).or_else(wrong)?;
     permit(sid, &member, rules)?;
     if member.client.is_none() {
-        return refuse(&format!(
-            "server {sid}: a server that joins must name its port for clients"
-        ));
+        return refuse(&format!("server {sid}: a joining server must specify its client port"));
     }
     Ok((sid, member))
 }
@@ -123,9 +120,7 @@ fn permit(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
     }
     if member.secure_client.is_some() {
-        return refuse(&format!(
-            "server {sid}: a port for clients with TLS is not for an ensemble of this version"
-        ));
+        return refuse(&format!("server {sid}: a secure client port in server.N is not supported"));
     }
     Ok(())
 }
@@ -160,7 +155,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn refuse<T>(why: &str) -> Result<T, Refusal> {
-    warn!("A reconfiguration is refused: {why}");
+    warn!("Reconfiguration rejected: {why}");
     Err(Refusal::BadArguments)
 }
 

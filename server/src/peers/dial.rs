@@ -133,7 +133,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         self.dials.contains_key(&to)
     }
 
-    /// Begins to connect to a server, unless that is under way. [`Self::take_events`] tells the
+    /// Begins to connect to a server, unless that is in progress. [`Self::take_events`] tells the
     /// outcome.
     pub fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
         if self.is_dialing(to) {
@@ -223,7 +223,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             while let Some(at) =
                 self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late))
             {
-                self.fail(registry, to, at, io::Error::other("it took too long"), now_ms);
+                self.fail(registry, to, at, io::Error::other("timed out"), now_ms);
             }
             self.advance(registry, to, now_ms);
         }

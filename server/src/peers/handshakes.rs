@@ -1,9 +1,8 @@
-//! Handshakes of protected connections, each on a thread of its own: the peer may be slow, and so
-//! may a KDC.
+//! Runs each TLS and SASL handshake on its own thread, because the peer or the KDC may be slow.
 //!
-//! At most [`MOST_ACCEPTED`] peers are served at once, and others wait. While they do, a peer that
-//! takes longer than [`SLOW_MS`] is dropped, so that silent ones hold nobody up for long. Both
-//! numbers are lower if descriptors are scarce.
+//! At most [`MOST_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
+//! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
+//! block others. The connection limits shrink when file descriptors are scarce.
 
 use super::connection::Connection;
 use super::dial::Dialled;
@@ -28,8 +27,7 @@ const DESCRIPTORS_OF_RUNNING: usize = 3;
 const MOST_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
-/// The least limit for a handshake, however short the ticks are: the first one of a JVM takes
-/// seconds.
+/// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
 const LEAST_LIMIT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
@@ -56,7 +54,7 @@ pub struct Handshakes<K> {
     security: Arc<LinkSecurity>,
     port: Port,
     limit_ms: u64,
-    /// The hosts of all members, which may log in.
+    /// The hosts of all members, which may authenticate.
     hosts: Arc<[String]>,
     reports: Arc<Queue<Report<K>>>,
     /// By number, the oldest first.
@@ -155,7 +153,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         let Dialled { to, host, connection } = dialled;
         if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED
         {
-            let reason = "too many logins are under way; does the KDC answer?".to_owned();
+            let reason =
+                "too many handshakes in progress; check that the KDC is reachable".to_owned();
             return self.refuse(Some(to), connection.address, reason);
         }
         let connection = connection.suspend(registry);
@@ -234,7 +233,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         for number in late {
             let Some(running) = self.running.get_mut(&number) else { continue };
             running.stop.take().iter().for_each(|stop| stop.set());
-            let reason = "the login took too long; does the KDC answer?".to_owned();
+            let reason = "authentication timed out; check that the KDC is reachable".to_owned();
             let outcome = Err(Refused { reason, is_silent: false, is_login_refused: false });
             ended.push(Finished { dialled: running.dialled, address: running.address, outcome });
         }
@@ -310,11 +309,9 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                     Running { dialled, address, begun_ms: now_ms, stop: Some(stop) },
                 );
             }
-            Err(error) => self.refuse(
-                dialled,
-                address,
-                format!("there is no thread for the handshake: {error}"),
-            ),
+            Err(error) => {
+                self.refuse(dialled, address, format!("cannot start a handshake thread: {error}"))
+            }
         }
     }
 

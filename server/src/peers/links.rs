@@ -1,8 +1,8 @@
 //! The open links with learners and with a leader, which all threads may send on.
 //!
 //! Packets are queued under the core's lock, so that they keep the core's order, and sent after it
-//! has been released. What a socket does not take at once is sent by the thread of the peers when
-//! the socket is writable.
+//! has been released. What a socket does not take at once is sent by the peer thread when the
+//! socket is writable.
 
 use super::link::Link;
 use super::progress::{Progress, progress_packet};
@@ -26,10 +26,10 @@ use std::time::Duration;
 const LOG_ATTEMPTS: usize = 50;
 const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A task for the thread of the peers.
+/// A task for the peer thread.
 pub enum Task {
     /// Any step but [`PeerStep::Send`] and [`PeerStep::Synchronise`], which the calling thread
-    /// carries out itself.
+    /// executes itself.
     Step(PeerStep),
     /// Adopts a proposed or committed configuration.
     Config(ConfigStep),
@@ -49,7 +49,7 @@ pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
 pub struct Links {
     links: Mutex<HashMap<LinkId, Arc<Link>>>,
     pub tasks: Arc<Queue<Task>>,
-    /// Wakes the thread of the peers.
+    /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
     /// A snapshot from the leader that has not been installed yet.
     pub received: Mutex<Option<Received>>,
@@ -91,7 +91,7 @@ impl Links {
         self.lock().get(&id).cloned()
     }
 
-    /// Hands a task to the thread of the peers.
+    /// Hands a task to the peer thread.
     pub fn submit(&self, task: Task) {
         let _ = self.tasks.push(task);
     }
@@ -131,8 +131,8 @@ impl Links {
         self.submit(Task::Step(PeerStep::Close { link: id }));
     }
 
-    /// Synchronises a learner from the files, on a thread of its own. Other packets of the link are
-    /// held back until then.
+    /// Synchronises a learner from the files, on its own thread. Other packets of the link are held
+    /// back until then.
     pub fn synchronise(
         self: &Arc<Self>,
         id: LinkId,
@@ -151,7 +151,7 @@ impl Links {
         if let Err(error) =
             std::thread::Builder::new().name(name).spawn(move || synchronisation.run())
         {
-            warn!("No thread to synchronise a learner: {error}");
+            warn!("Cannot start a thread to synchronise a learner: {error}");
             self.submit(Task::Failed(id));
         }
     }
@@ -170,7 +170,7 @@ impl Synchronisation {
     fn run(self) {
         let Self { links, link, job, .. } = &self;
         let learner =
-            link.learner().map_or_else(|| "without a number".to_owned(), |sid| sid.0.to_string());
+            link.learner().map_or_else(|| "(unknown id)".to_owned(), |sid| sid.0.to_string());
         let outcome = self.send().and_then(|served| match link.end_synchronisation(served.last) {
             Ok(()) => Ok(served),
             Err(reason) => Err(SyncError::Files(reason.to_string())),
@@ -191,8 +191,8 @@ impl Synchronisation {
                 };
                 links.metrics.record(|recorder| recorder.add(counter, 1));
                 info!(
-                    "Synchronised learner {learner} at {} with {kind} {at}: its history ended \
-                     with {}, ours with {}",
+                    "Synchronised learner {learner} at {} with {kind} {at}: its last zxid was {}, \
+                     this server's was {}",
                     link.peer, job.peer_last, job.through
                 );
             }

@@ -1,4 +1,5 @@
-//! Logins between servers (`quorum.auth.*`): what the JAAS file says about them.
+//! SASL authentication between servers (`quorum.auth.*`): loads the credentials from the JAAS file
+//! and starts each exchange.
 
 use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
 use crate::system::failure::Failure;
@@ -16,16 +17,16 @@ use std::path::Path;
 /// The host in a service principal that stands for that of the dialled server.
 const ANY_HOST: &str = "_HOST";
 
-/// How servers log in to each other.
+/// How servers authenticate to each other.
 pub struct Logins {
-    /// Whether a server that connects must log in.
+    /// Whether a server that connects must authenticate.
     pub are_required: bool,
     acceptor: Acceptor,
-    /// `None`: this server does not log in to others.
+    /// `None`: this server does not authenticate to others.
     initiator: Option<Initiator>,
 }
 
-/// How this server logs in elsewhere.
+/// How this server authenticates elsewhere.
 enum Initiator {
     Digest { user: String, password: String },
     Kerberos { login: oxkeeper_kerberos::Initiator, target: ServicePrincipal },
@@ -51,7 +52,7 @@ impl ServicePrincipal {
     }
 }
 
-/// Why this server cannot log in by a module.
+/// Why this server cannot authenticate by a module.
 #[derive(Debug, thiserror::Error)]
 enum InitiatorError {
     #[error("the login module needs username and password; add both")]
@@ -62,7 +63,7 @@ enum InitiatorError {
 
 impl Logins {
     /// Reads the JAAS file. As in Java, both of its sections must be right even where they are not
-    /// used yet. Returns `None` if servers do not log in.
+    /// used yet. Returns `None` if servers do not authenticate.
     ///
     /// # Errors
     /// The file or one of its sections is missing or wrong. The exit code is Java's.
@@ -72,7 +73,7 @@ impl Logins {
         }
         let path = &jaas_file(config).ok_or_else(|| {
             Failure::unexpected(
-                "quorum.auth.enableSasl=true needs a JAAS file: name it with \
+                "quorum.auth.enableSasl=true needs a JAAS file: set \
                  -Djava.security.auth.login.config=FILE in SERVER_JVMFLAGS"
                     .to_owned(),
             )
@@ -86,25 +87,25 @@ impl Logins {
             match config.raw.0.get("zookeeper.fips-mode") {
                 Some(mode) if mode.eq_ignore_ascii_case("true") => {
                     let message = format!(
-                        "{}: FIPS does not allow DIGEST-MD5, with which servers are to log in to \
-                         each other: set fips-mode=false, or use Kerberos",
+                        "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
+                         fips-mode=false, or use Kerberos",
                         path.display()
                     );
                     return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
                 }
                 None => {
                     info!(
-                        "Servers log in to each other with DIGEST-MD5: members that run Apache \
-                         ZooKeeper need fips-mode=false for it"
+                        "Quorum authentication uses DIGEST-MD5: members that run Apache ZooKeeper \
+                         need fips-mode=false for it"
                     )
                 }
                 Some(_) => {}
             }
         }
         info!(
-            "quorum.auth: servers that connect {} log in, and this one {}",
+            "quorum.auth: connecting servers {} authenticate; outgoing connections {}",
             if options.server_requires { "must" } else { "may" },
-            if options.learner_requires { "does so, too" } else { "does not do so yet" }
+            if options.learner_requires { "are authenticated" } else { "are not authenticated" }
         );
         Ok(Some(Self {
             are_required: options.server_requires,
@@ -113,12 +114,12 @@ impl Logins {
         }))
     }
 
-    /// Whether this server logs in to others.
+    /// Whether this server authenticates to others.
     pub fn has_initiator(&self) -> bool {
         self.initiator.is_some()
     }
 
-    /// Begins the login of a server that has connected. `hosts` are those of the members.
+    /// Begins the authentication of a server that has connected. `hosts` are those of the members.
     pub fn accept(&self, hosts: &[String]) -> QuorumAcceptor {
         match &self.acceptor {
             Acceptor::Digest(users) => {
@@ -137,8 +138,8 @@ impl Logins {
         }
     }
 
-    /// Begins to log in to the server on this host. Returns `None` if this server does not log in.
-    /// May wait for a KDC.
+    /// Begins to authenticate to the server on this host. Returns `None` if this server does not
+    /// authenticate. May wait for a KDC.
     ///
     /// # Errors
     /// Kerberos has no credentials for this server.
@@ -181,9 +182,9 @@ impl Sections<'_> {
     ) -> Result<T, Failure> {
         let path = self.path.display();
         let logins = self.file.logins(section).map_err(|error| {
-            Failure::unexpected(format!("{path}, for logins between servers: {error}"))
+            Failure::unexpected(format!("{path}, for quorum authentication: {error}"))
         })?;
-        let place = format!("{path}, section {section}, for logins between servers");
+        let place = format!("{path}, section {section}, for quorum authentication");
         open_section(self.config, logins, &place, open)
     }
 
@@ -211,7 +212,7 @@ impl Sections<'_> {
         initiator.ok_or_else(|| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: format!(
-                "quorum.auth.kerberos.servicePrincipal={service_principal} is wrong; allowed: \
+                "quorum.auth.kerberos.servicePrincipal={service_principal} is invalid; allowed: \
                  service/host, or service/{ANY_HOST} for the host of each member, with or without \
                  @REALM"
             ),

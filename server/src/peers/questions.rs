@@ -1,9 +1,8 @@
-//! Lets a member ask the others a question and collect their answers. What these mean is left to
-//! the caller.
+//! RPC between servers: sends an opaque request to other servers and collects their responses.
 //!
-//! They travel on the election connections, which join all members, need no further port or option,
-//! and have the TLS and SASL of the links. Signs of life use the same connections, so an answer is
-//! fetched in parts, one for each round trip: a beat never waits behind a whole answer.
+//! It uses the election connections, which already connect all servers with quorum TLS and SASL, so
+//! it needs no extra port or option. Heartbeats share these connections. To avoid delaying them, a
+//! response is fetched in chunks, one per round trip.
 
 use super::PeerSockets;
 use super::beats::SharedElection;
@@ -13,7 +12,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use oxkeeper_net::mio::{Registry, Token};
-use oxkeeper_zab::Sid;
+use oxkeeper_zab::{HostPort, Sid};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
@@ -21,6 +20,8 @@ use std::time::Duration;
 /// The size of a part of an answer, and the usual bound of a question. TCP sends as much without
 /// waiting for an acknowledgement.
 pub const PART_BYTES: usize = 12 << 10;
+/// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
+pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
 /// Bound on an answer.
 const LONGEST_ANSWER_BYTES: usize = 4 << 20;
 /// Answers whose further parts can be fetched. A new one replaces the oldest.
@@ -31,8 +32,8 @@ const TAKING_MS: u64 = 1500;
 const PART_MS: u64 = 5000;
 /// Time for all answers.
 const ALL_MS: u64 = 15_000;
-/// For so long a member that has ignored a question gets no further one on the same connection.
-/// Nobody then waits for it again, and no crowd of questions can push votes out of its queue.
+/// A server that has ignored a request gets no more on that connection for this long. This spares
+/// callers the timeout, and keeps requests from pushing votes out of its queue.
 const IGNORED_MS: u64 = 5000;
 /// Interval at which a question is tried again that could not be sent.
 const RETRY: Duration = Duration::from_millis(20);
@@ -49,13 +50,13 @@ pub enum Missing {
 
 /// A question of another member.
 pub struct Asked {
-    from: Sid,
+    pub from: Sid,
     id: u64,
     pub question: Bytes,
 }
 
-/// What the asking threads share with the thread of the election connections. Its lock comes after
-/// that of the connections.
+/// What the asking threads share with the election thread. Its lock comes after that of the
+/// connections.
 #[derive(Default)]
 pub struct Questions {
     state: Mutex<State>,
@@ -65,18 +66,20 @@ pub struct Questions {
 #[derive(Default)]
 struct State {
     last_id: u64,
-    /// For each open question of ours, the latest letter of each member.
+    /// For each open question of ours, the latest RPC frame of each member.
     open: BTreeMap<u64, BTreeMap<Sid, Letter>>,
     held: VecDeque<(Sid, u64, Bytes)>,
-    /// Takes a question without blocking, or returns false.
+    /// Handles a question without blocking, or returns false.
     desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
+    /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
+    membership_desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
     /// The connection that a member had when it failed to take a question, and until when that
     /// counts.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
 }
 
 impl Questions {
-    /// Handles the letters that have arrived. Never waits.
+    /// Handles the RPC frames that have arrived. Never waits.
     pub(super) fn hear(&self, links: &mut ElectionLinks, registry: &Registry, now_ms: u64) {
         for (from, letter) in links.take_letters() {
             let reply = unpoisoned(self.state.lock()).hear(from, letter);
@@ -95,7 +98,9 @@ impl State {
         match letter.kind {
             Kind::Question => {
                 let asked = Asked { from, id, question: letter.content };
-                let is_taken = self.desk.as_ref().is_some_and(|desk| desk(asked));
+                let is_membership = asked.question.starts_with(MEMBERSHIP_PREFIX);
+                let desk = self.membership_desk.as_ref().filter(|_| is_membership);
+                let is_taken = desk.or(self.desk.as_ref()).is_some_and(|desk| desk(asked));
                 Some(Letter::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
             }
             Kind::More => {
@@ -186,6 +191,21 @@ impl Members {
         self.state().desk = Some(desk);
     }
 
+    /// As [`Self::take_questions`], for those that begin with [`MEMBERSHIP_PREFIX`].
+    pub fn take_membership_requests(&self, desk: Box<dyn Fn(Asked) -> bool + Send>) {
+        self.state().membership_desk = Some(desk);
+    }
+
+    /// Returns whether this server's election port is bound.
+    pub fn is_listening(&self) -> bool {
+        self.0.lock().listening().next().is_some()
+    }
+
+    /// Returns the configured election addresses of a server.
+    pub fn election_addresses(&self, sid: Sid) -> Vec<HostPort> {
+        self.0.lock().addresses(sid)
+    }
+
     pub fn answer(&self, Asked { from, id, .. }: Asked, answer: Vec<u8>) {
         let mut state = self.state();
         if state.held.len() >= MOST_HELD {
@@ -266,7 +286,7 @@ impl Members {
         });
     }
 
-    /// Waits a moment for letters about a question, and returns them.
+    /// Waits a moment for RPC frames about a question, and returns them.
     fn wait(&self, id: u64) -> BTreeMap<Sid, Letter> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
         let waited = self.0.questions.arrived.wait_timeout_while(self.state(), RETRY, has_none);
@@ -297,7 +317,7 @@ mod tests {
             let answer: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
             let (mut state, mut exchange, mut parts) = (State::default(), exchange(), 0);
             state.held.push_back((Sid(1), 7, answer.clone().into()));
-            // Neither another member nor an offset behind the end gets anything.
+            // Neither another member nor an offset after the end gets anything.
             assert_eq!((state.part(Sid(3), 7, 0), state.part(Sid(1), 7, usize::MAX)), (None, None));
             let mut more = Letter::new(Kind::More, 7);
             while exchange.outcome.is_none() {

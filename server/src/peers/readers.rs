@@ -1,4 +1,4 @@
-//! Reads the open links, and turns their bytes into inputs of the core.
+//! Reads the quorum connections, and decodes packets and snapshots into inputs for the core.
 
 use super::Host;
 use super::link::Link;
@@ -27,7 +27,7 @@ const PACKET_OVERHEAD_BYTES: usize = 64 << 10;
 /// Limit for packets of a learner that is not identified yet. The first one has some tens of bytes.
 const UNIDENTIFIED_BYTES: usize = 16 << 10;
 
-/// The open links, as the thread of the peers reads them.
+/// The open links, as the peer thread reads them.
 pub struct Readers {
     links: Arc<Links>,
     store: Arc<Mutex<Store>>,
@@ -48,7 +48,7 @@ struct Reader {
     /// Set from the leader's request for reports until NEWLEADER.
     progress: Option<Progress>,
     is_readable: bool,
-    /// The other side has closed the connection. Reading goes on until it returns the end.
+    /// The other side has closed the connection. Reading continues until it returns the end.
     is_closed_by_peer: bool,
 }
 
@@ -100,7 +100,7 @@ impl Readers {
         self.readers.insert(reader.link.id, reader);
     }
 
-    /// Returns the accepted links that have not said who they are, the oldest first.
+    /// Returns the accepted links that have not identified themselves, the oldest first.
     pub fn unidentified(&self) -> Vec<(LinkId, SocketAddr)> {
         let mut unidentified: Vec<_> = self
             .readers
@@ -124,7 +124,7 @@ impl Readers {
         let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
             note_replaced_stranger(*address);
-            self.fail(registry, *id, "a new connection has taken its place", inputs);
+            self.fail(registry, *id, "evicted by a new connection", inputs);
         }
     }
 
@@ -139,7 +139,7 @@ impl Readers {
         let Some(reader) = self.readers.get_mut(&id) else { return false };
         reader.is_closed_by_peer |= event.is_read_closed() || event.is_error();
         if event.is_writable() && !reader.link.flush() {
-            self.fail(registry, id, "it could not be sent to", inputs);
+            self.fail(registry, id, "send failed", inputs);
             return true;
         }
         let is_readable = event.is_readable() || reader.is_closed_by_peer;
@@ -203,7 +203,7 @@ impl Readers {
                 Ok(0) => {
                     return Err(io::Error::new(
                         io::ErrorKind::UnexpectedEof,
-                        "the peer has closed it",
+                        "connection closed by peer",
                     ));
                 }
                 Ok(n) => {

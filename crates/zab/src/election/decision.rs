@@ -1,4 +1,4 @@
-//! When an election is decided, and which vote is the better one.
+//! Compares votes and decides when an election is over.
 
 use super::{Election, ElectionOutput, Phase, vote_of};
 use crate::notification::Notification;
@@ -80,7 +80,7 @@ impl Election {
         self.refused.get(&vote.leader) == Some(&vote.zxid)
     }
 
-    /// Returns whether the leader of a server that has decided has handed over since.
+    /// Returns whether the leader of a server that has decided has transferred leadership since.
     pub(super) fn has_departed(&self, vote: &Vote) -> bool {
         self.departed
             .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
@@ -110,12 +110,16 @@ impl Election {
     /// configuration if there is one.
     pub(super) fn is_shared(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
+        // A new leader would wait for the founder anyway, but would not notice an existing ensemble
+        // meanwhile.
+        let is_founding = vote.peer_epoch <= self.candidate.epoch;
         self.is_led(votes, vote)
+            && self.founder.is_none_or(|founder| !is_founding || agrees(founder))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 
-    /// Returns whether a quorum of the configuration in force has decided for this vote. Java also
-    /// asks for a quorum of the proposed one, and stays outside if its members never follow.
+    /// Returns whether a quorum of the active configuration has decided for this vote. Java also
+    /// asks for a quorum of the proposed one, and cannot join if its members never follow.
     pub(super) fn is_led(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
         let is_granted =
@@ -147,18 +151,31 @@ impl Election {
             true => outranks,
             false => (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader),
         };
-        self.may_lead(vote.leader) && !self.is_refused(vote) && is_preferred
+        let is_electable = !self.auto_reconfig
+            || self.quorum.is_voter(vote.leader)
+            || self.is_needed_joiner(vote.leader);
+        self.may_lead(vote.leader) && is_electable && !self.is_refused(vote) && is_preferred
+    }
+
+    /// Returns whether a server is in a proposed configuration in which the current voters are no
+    /// quorum, as when one voter grows to two. It must then be electable, since it may have the
+    /// longest log. Any other joining server would only split the vote: voters that have not seen
+    /// the proposal ignore it.
+    fn is_needed_joiner(&self, sid: Sid) -> bool {
+        self.next_quorum.as_ref().is_some_and(|next| {
+            next.is_voter(sid) && !next.is_reached(|other| self.quorum.is_voter(other))
+        })
     }
 
     /// The order of votes: [`Vote::rank`], except that of equal histories the one without weight in
-    /// the configuration in force comes last. Servers that do not know the proposed configuration
+    /// the active configuration comes last. Servers that do not know the proposed configuration
     /// never vote for that one.
     pub(super) fn rank(&self, vote: &Vote) -> (i64, i64, bool, Sid) {
         let (peer_epoch, zxid, leader) = vote.rank();
         (peer_epoch, zxid, self.quorum.weight(leader) != 0, leader)
     }
 
-    /// Returns whether a server has weight in the configuration in force or, unlike in Java, in the
+    /// Returns whether a server has weight in the active configuration or, unlike in Java, in the
     /// proposed one. A server that holds more than the others votes for none of them; if the
     /// proposed configuration needs its vote, it must be able to lead.
     pub(super) fn may_lead(&self, sid: Sid) -> bool {
@@ -171,7 +188,9 @@ impl Election {
 
     /// The vote for this server. An observer's ranks below all others.
     pub(super) fn own_vote(&self) -> Vote {
-        let leader = if self.quorum.is_voter(self.me) { self.me } else { Sid(i64::MIN) };
+        let is_candidate =
+            self.quorum.is_voter(self.me) || (self.auto_reconfig && self.is_needed_joiner(self.me));
+        let leader = if is_candidate { self.me } else { Sid(i64::MIN) };
         let (zxid, peer_epoch) = match (self.is_observer, self.candidate.has_gap) {
             (true, _) => (i64::MIN, i64::MIN),
             (false, true) => (-1, self.candidate.epoch),

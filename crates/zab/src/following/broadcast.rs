@@ -1,5 +1,5 @@
-//! How a learner logs, acknowledges and commits transactions, and what else an upstream sends to
-//! one that is up to date.
+//! The learner's side of the broadcast phase: logs, acknowledges and commits transactions, and
+//! handles the other packets that follow UPTODATE.
 
 use super::{Following, Stage};
 use crate::config::Config;
@@ -11,12 +11,12 @@ use bytes::Buf;
 use log::warn;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
 
-/// Digests of a Java leader that have to be wrong by the same number, one after the other, to prove
-/// that the tree is.
+/// With a ZooKeeper leader, this many consecutive digest mismatches with the same difference prove
+/// that the tree has diverged.
 const PROOF: u32 = 3;
 
 impl Following {
-    /// Takes a packet behind UPTODATE.
+    /// Handles a packet after UPTODATE.
     pub(super) fn serve(
         &mut self,
         now_ms: u64,
@@ -47,7 +47,7 @@ impl Following {
             PacketKind::MOVED => {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
                 let session =
-                    SessionId(i64::from_be_bytes(*id.ok_or("a MOVED without a session")?));
+                    SessionId(i64::from_be_bytes(*id.ok_or("MOVED packet without a session id")?));
                 shared.outputs.push_back(Output::Client(ClientEvent::Disowned { session }));
             }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
@@ -57,18 +57,18 @@ impl Following {
                         .outputs
                         .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
                 },
-                None => return Err("a REVALIDATE that cannot be read"),
+                None => return Err("malformed REVALIDATE"),
             },
             PacketKind::SYNC => match &mut self.feeding {
                 Some(feeding) => feeding.synced(shared),
                 None => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
             },
-            kind => warn!("The leader sent {kind} {}, which is ignored", packet.zxid),
+            kind => warn!("Ignoring unexpected packet {kind} {} from the leader", packet.zxid),
         }
         Ok(())
     }
 
-    /// Answers a PING: with the sessions if it asks for them, as those of Java's leaders do, and
+    /// Answers a PING: with the sessions if it asks for them, as those of ZooKeeper leaders do, and
     /// otherwise at once.
     fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
         let heartbeat = Heartbeat::decode(packet.data.as_deref());
@@ -99,7 +99,10 @@ impl Following {
             return Ok(());
         }
         if !shared.history.is_next(zxid) || epoch_of(zxid) > self.epoch {
-            warn!("The leader {} sent transaction {zxid} behind {last}", self.upstream.sid.0);
+            warn!(
+                "Out-of-order proposal from leader {}: got {zxid} after {last}",
+                self.upstream.sid.0
+            );
             return Err("a gap in the leader's proposals");
         }
         if let Some(config) = shared.reconfiguration(&payload) {
@@ -113,14 +116,14 @@ impl Following {
     }
 
     /// Commits a reconfiguration. COMMITANDACTIVATE carries the leader of the new configuration,
-    /// INFORMANDACTIVATE also the transaction behind it.
+    /// INFORMANDACTIVATE also the transaction after it.
     pub(super) fn commit_and_activate(
         &mut self,
         shared: &mut Shared,
         packet: Packet,
     ) -> Result<(), Reason> {
         let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else {
-            return Err("an activation without a leader");
+            return Err("reconfig commit without a leader id");
         };
         let designated = Sid(data.get_i64());
         if packet.kind == PacketKind::INFORMANDACTIVATE {
@@ -160,7 +163,7 @@ impl Following {
             shared.designated = designated;
         }
         match has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
-            true => Err("the new configuration has another role for us, or another leader"),
+            true => Err("a reconfiguration changed the leader or this server's role"),
             false => Ok(()),
         }
     }
@@ -191,6 +194,7 @@ impl Following {
         self.committed = zxid;
         if self.stage == Stage::Serving {
             shared.history.commit_first(&mut shared.outputs);
+            debug_assert!(shared.history.last_committed() <= zxid, "only-committed-is-served");
             self.feed(|feeding| feeding.committed(shared, zxid, designated));
         }
         Ok(())
@@ -200,7 +204,7 @@ impl Following {
     /// leader counts them one by one, and drops a follower that leaves one out.
     pub(super) fn acknowledge(&mut self, shared: &mut Shared) {
         // `durable-before-acknowledged`: the leader may commit on this ACK and answer its client,
-        // so the proposal has to survive a power cut here.
+        // so the proposal has to survive a power failure here.
         let history = &shared.history;
         let durable =
             if mutant!(LogNotAwaited) { history.last_logged() } else { history.durable() };
@@ -210,6 +214,7 @@ impl Following {
         {
             return;
         }
+        debug_assert_eq!(shared.current, self.epoch, "newleader-first: ACK before NEWLEADER");
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
         while zxid <= durable {
@@ -219,10 +224,10 @@ impl Following {
         self.acknowledged = durable;
     }
 
-    /// Asks for a snapshot because the tree is not the leader's, once for each leader: if digests
-    /// still differ then, the leader's own are wrong. Java's leaders announce a wrong one now and
-    /// then, sometimes several in a row, each wrong by another number. So of theirs [`PROOF`] in a
-    /// row count that differ by the same.
+    /// Requests a snapshot after a digest mismatch, at most once per leader: if digests still
+    /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
+    /// digests, even consecutively, but each is off by a different amount. With them, [`PROOF`]
+    /// equal differences in a row are required.
     pub(super) fn diverged(
         &mut self,
         shared: &mut Shared,
@@ -237,10 +242,7 @@ impl Following {
         if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }
-        warn!(
-            "A digest differs from that of leader {}: asking it for a snapshot",
-            self.upstream.sid.0
-        );
+        warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
         (shared.left_for_snapshot, shared.has_diverged) = (Some(self.epoch), true);
         Err("the tree differs from the leader's: a snapshot is needed")
     }

@@ -1,4 +1,5 @@
-//! How an established leader proposes and commits transactions, reconfigurations among them.
+//! The leader's side of the broadcast phase: proposes transactions, counts ACKs and commits,
+//! including reconfigurations.
 
 use super::Leading;
 use crate::config::Config;
@@ -39,6 +40,11 @@ impl Leading {
         if ends_epoch && !mutant!(CounterRunsOver) {
             return Err("the zxid's lower 32 bits have rolled over: a new epoch is needed");
         }
+        debug_assert!(
+            self.is_standalone || shared.accepted == self.epoch,
+            "epochs-in-order: proposing {zxid} after accepting epoch {}",
+            shared.accepted
+        );
         if let Some(config) = shared.reconfiguration(&payload) {
             shared.note_proposed(config.clone());
             self.reconfiguration = Some(Reconfiguration { zxid, quorum: config.quorum(), config });
@@ -76,10 +82,10 @@ impl Leading {
         shared.history.add(zxid, payload);
     }
 
-    /// Takes a learner's ACK.
+    /// Handles a learner's ACK.
     pub(super) fn acknowledged(&mut self, shared: &mut Shared, at: usize, zxid: Zxid) {
-        // Counter 0 is the second acknowledgement of NEWLEADER. A Java follower also acknowledges
-        // the transactions of its catch-up, which are committed already.
+        // Counter 0 is the second acknowledgement of NEWLEADER. A ZooKeeper follower also
+        // acknowledges the transactions of its catch-up, which are committed already.
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
             return;
         }
@@ -126,10 +132,10 @@ impl Leading {
     }
 
     /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
-    /// too, if it comes later. The oracle speaks for the configuration in force only.
+    /// too, if it comes later. The oracle speaks for the active configuration only.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
         // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
-        // power cut took the proposal from its log, less than a quorum would have it.
+        // power failure took the proposal from its log, less than a quorum would have it.
         let history = &shared.history;
         let own = if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_standalone {
@@ -225,7 +231,7 @@ impl Leading {
     /// Passes a request on that a learner forwards for its client.
     pub(super) fn request(&mut self, shared: &mut Shared, at: usize, packet: Packet) {
         let Some(request) = RequestData::decode(packet.data.as_ref()) else {
-            return self.learners.close(shared, at, "a REQUEST that cannot be read");
+            return self.learners.close(shared, at, "malformed REQUEST");
         };
         shared.outputs.push_back(Output::Client(ClientEvent::Request {
             link: self.learners[at].link,

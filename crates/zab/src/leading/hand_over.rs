@@ -20,13 +20,14 @@ use oxkeeper_proto::mutant;
 /// How long a leader looks for a successor, milliseconds. A server's second address is tried after
 /// one second.
 const SURVEY_MS: u64 = 1500;
-/// Servers before 0.3.0 cannot be checked. They are trusted only when so little of that is left.
+/// Servers before 0.3.0 cannot be probed. They become eligible when this much of [`SURVEY_MS`]
+/// remains.
 const TRUST_MS: u64 = 1200;
 /// How long it then waits for its last commits, milliseconds.
 const LIMIT_MS: u64 = 1000;
 /// The round trips of a survey with TLS and SASL, which add to its limit.
 const SURVEY_ROUND_TRIPS: u64 = 8;
-/// How long it waits for those to hang up that it has told, milliseconds.
+/// How long the leader waits for the notified followers to disconnect.
 const GOODBYE_MS: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +100,10 @@ impl Leading {
         if departure == Departure::Follow && !self.may_hand_over(shared, to) {
             return warn!("Leadership transfer failed: no eligible follower");
         }
-        info!("Handing over: {} proposals are not committed yet", shared.history.outstanding());
+        info!(
+            "Starting leadership transfer with {} outstanding proposals",
+            shared.history.outstanding()
+        );
         let round_trip_ms = shared.vitals.lock().round_trip_ms().min(LIMIT_MS / 2);
         let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
@@ -113,14 +117,14 @@ impl Leading {
         }));
     }
 
-    /// Takes the answer of a follower to a probe.
+    /// Handles the answer of a follower to a probe.
     pub(super) fn take_probe(&mut self, shared: &Shared, at: usize, packet: &Packet) {
         if let (Some(hand_over), Some(answer)) = (&mut self.hand_over, Probe::of_packet(packet)) {
             hand_over.survey.hear(shared, self.learners[at].sid, answer);
         }
     }
 
-    /// Takes the outcome of a probe of this leader.
+    /// Handles the outcome of a probe of this leader.
     pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
         if let Some(HandOver { survey, .. }) = self.hand_over.as_deref_mut()
             && let Some(reached) = survey.prober.take(shared, input)
@@ -133,7 +137,7 @@ impl Leading {
         self.hand_over.iter_mut().for_each(|hand_over| hand_over.survey.prober.close(shared));
     }
 
-    /// Takes the next steps of a transfer, if one is under way.
+    /// Takes the next steps of a transfer, if one is in progress.
     ///
     /// # Errors
     /// The role ends.
@@ -166,6 +170,12 @@ impl Leading {
     /// Returns whether the transfer has to wait for more.
     fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut HandOver) -> bool {
         if it.step == Step::Announced {
+            debug_assert!(
+                shared.history.outstanding() == 0
+                    || mutant!(HandedOverEarly)
+                    || mutant!(ProposedDuringTransfer),
+                "handed-over-complete: uncommitted proposals after naming the successor"
+            );
             return now_ms < it.deadline_ms && self.learners.iter().any(was_told);
         }
         let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
@@ -190,15 +200,15 @@ impl Leading {
             let Some(successor) = successor else {
                 return !fit.is_empty() && now_ms < it.deadline_ms;
             };
-            info!("Server {successor} is to lead next: everything through {last} is committed");
+            info!("Transferring leadership to server {successor}; last committed zxid is {last}");
             self.announce(shared, successor);
             (it.step, it.deadline_ms) = (Step::Announced, now_ms + GOODBYE_MS);
         }
         now_ms < it.deadline_ms
     }
 
-    /// Returns whether a follower could take over, or `to` if that is one, while this server goes
-    /// on as a follower.
+    /// Returns whether a follower could take over, or `to` if that is one, while this server
+    /// continues as a follower.
     pub fn may_hand_over(&self, shared: &Shared, to: Option<Sid>) -> bool {
         self.candidates(shared, to).next().is_some()
             && self.may_have_successor(shared, Departure::Follow)
@@ -255,7 +265,7 @@ impl Leading {
     }
 }
 
-/// Returns whether a learner hears who leads next.
+/// Returns whether the learner is notified of the successor.
 fn was_told(learner: &Learner) -> bool {
     learner.stage == Stage::Serving && learner.past.is_some()
 }

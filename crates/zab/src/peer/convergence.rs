@@ -1,5 +1,5 @@
-//! Ends a role that was elected and cannot get to serve (`nobody-waits-in-vain`). ZooKeeper waits
-//! for `initLimit` in these cases.
+//! Restarts the election early when the elected leader cannot become established
+//! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
 use crate::notification::Notification;
@@ -26,7 +26,7 @@ impl Peer {
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
-                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has given up")
+                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has stepped down")
             }
             // The voters' connect timeouts differ. Unless they give up together, they avoid the
             // winner at different times, and it wins again.
@@ -51,7 +51,7 @@ impl Peer {
                         || (election.is_backer(sid) && !is_overdue)
                 });
                 (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
-                    .then_some("the voters that still follow are no quorum")
+                    .then_some("the remaining followers do not form a quorum")
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
         }
@@ -74,7 +74,7 @@ impl Peer {
             State::Following(following) if !following.is_admitted() => {
                 now_ms >= following.began_ms() + MIN_ATTEMPT_MS
             }
-            // The link has timed out while heartbeats came in over the election port.
+            // The link has timed out while heartbeats arrived over the election port.
             State::Following(following) => {
                 reason == LEADER_TIMED_OUT && following.is_leased() && !self.is_out_of_touch(now_ms)
             }
