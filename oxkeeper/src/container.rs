@@ -7,6 +7,7 @@
 //! server runs as user 1000, who gets the directories. `zookeeper-env.sh` and `java.env` beside
 //! zoo.cfg are read as far as they need no shell.
 
+mod client_tls;
 mod protection;
 mod variables;
 
@@ -60,11 +61,8 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
         "docker-entrypoint.sh" => ended(enter(arguments, &variable)),
         "zkServer.sh" => server(arguments, &variable),
         "zkCli.sh" => {
-            let login = login_of("Client {", &variable);
-            let words: Vec<String> = std::iter::once("cli".to_owned())
-                .chain(login)
-                .chain(arguments.iter().cloned())
-                .collect();
+            let mut words = [&["cli".to_owned()], arguments].concat();
+            insert_credentials(&mut words, &variable);
             crate::commands::run(&words).unwrap_or_else(|| {
                 eprintln!("zkCli.sh: this build has no command line client");
                 ExitCode::FAILURE
@@ -82,18 +80,28 @@ pub fn add_auth_options(arguments: &mut Vec<String>) {
 
 fn insert_auth_options(arguments: &mut Vec<String>, variable: Variable<'_>) {
     let is_image = ["ZOO_CONF_DIR", "ZOO_DATA_DIR"].iter().all(|name| variable(name).is_some());
-    if !is_image || arguments.iter().any(|word| word.starts_with(JAAS_OPTION)) {
-        return;
+    if is_image {
+        insert_credentials(arguments, variable);
     }
+}
+
+fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
+    let zoo_cfg = configuration_file(variable);
     let is_own_file = |word: &String| {
-        let files = [Path::new(word), &configuration_file(variable)].map(fs::canonicalize);
+        let files = [Path::new(word), &zoo_cfg].map(fs::canonicalize);
         matches!(files, [Ok(named), Ok(own)] if named == own)
     };
-    let options = match arguments.first().map(String::as_str) {
+    let mut options = match arguments.first().map(String::as_str) {
         Some("cli") => Vec::from_iter(login_of("Client {", variable)),
         Some("preflight") if arguments.iter().any(is_own_file) => server_auth_options(variable),
+        Some("status" | "4lw") => Vec::new(),
         _ => return,
     };
+    if arguments.iter().any(|word| word.starts_with(JAAS_OPTION)) {
+        options.clear();
+    }
+    let environment = Properties::of_environment(variable);
+    options.extend(client_tls::options(arguments, &zoo_cfg, &environment).unwrap_or_default());
     arguments.splice(1..1, options);
 }
 
@@ -287,16 +295,7 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
     match arguments.first().map(String::as_str) {
         Some("start-foreground") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
-            match settings(&file, variable) {
-                Ok(set) => {
-                    let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
-                    let options =
-                        log_options(&variable).into_iter().chain(server_auth_options(&variable));
-                    let arguments = options.chain([file.display().to_string()]);
-                    oxkeeper_server::main_with(arguments, variable)
-                }
-                Err(failure) => ended(Err(failure)),
-            }
+            start(&file, variable).unwrap_or_else(|failure| ended(Err(failure)))
         }
         Some("status") => {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
@@ -311,6 +310,16 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
+    let set = settings(zoo_cfg, variable)?;
+    let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
+    let mut arguments = log_options(&variable);
+    arguments.extend(server_auth_options(&variable));
+    arguments.extend(protection::super_digest_option(zoo_cfg, &variable)?);
+    arguments.push(zoo_cfg.display().to_string());
+    Ok(oxkeeper_server::main_with(arguments, variable))
 }
 
 /// Returns the variables in the files beside zoo.cfg that zkEnv.sh sources.
@@ -354,12 +363,7 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 /// from the server, since one authority usually signs both certificates.
 fn ask_with_own_certificates(outline: &Outline) -> Result<(), Failure> {
     let mut own = Properties::default();
-    let stores = ["zookeeper.ssl.keyStore.", "zookeeper.ssl.trustStore."];
-    for (name, value) in &outline.properties.0 {
-        if stores.iter().any(|store| name.starts_with(store)) {
-            own.define(&format!("{name}={value}"));
-        }
-    }
+    client_tls::stores(outline).iter().for_each(|definition| own.define(definition));
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
     security::set_for_words(all)

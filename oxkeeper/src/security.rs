@@ -4,6 +4,8 @@
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
+use oxkeeper_java_text::saved;
+use std::path::Path;
 
 /// What a server whose only port is secured asks for.
 pub const HINT: &str = "-Dzookeeper.client.secure=true with \
@@ -58,10 +60,56 @@ pub fn set_for_words(mut properties: Properties) -> Result<(), Failure> {
     set(&properties)
 }
 
-fn set(properties: &Properties) -> Result<(), Failure> {
+/// Returns the TLS settings for an AdminServer. Host names are verified by default, because
+/// requests carry credentials.
+///
+/// # Errors
+/// As [`take`].
+pub fn for_https<'a>(
+    definitions: impl Iterator<Item = &'a String>,
+    file: Option<&Path>,
+) -> Result<Security, Failure> {
+    let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
+    definitions.for_each(|definition| properties.define(definition));
+    if let Some(file) = file {
+        properties.load_file(file).map_err(|error| Failure::usage(error.to_string()))?;
+    }
+    if properties.get("zookeeper.ssl.hostnameVerification").is_none() {
+        properties.define("zookeeper.ssl.hostnameVerification=true");
+    }
+    properties.define("zookeeper.client.secure=true");
+    properties.define("zookeeper.sasl.client=false");
+    load(&properties)
+}
+
+/// Reads `USER:PASSWORD` for the AdminServer's digest authentication from a file.
+///
+/// # Errors
+/// The file is unreadable or has anything else. ZooKeeper rejects spaces in the header.
+pub fn read_credentials(file: &Path) -> Result<String, Failure> {
+    let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
+    let text = saved::decode(&bytes);
+    let text = text.trim();
+    let has_both =
+        text.split_once(':').is_some_and(|(user, password)| ![user, password].contains(&""));
+    if has_both && text.chars().all(|c| c.is_ascii_graphic()) {
+        return Ok(text.to_owned());
+    }
+    Err(Failure::usage(format!(
+        "Invalid credentials file {}: expected one line USER:PASSWORD, in ASCII without spaces",
+        file.display()
+    )))
+}
+
+fn load(properties: &Properties) -> Result<Security, Failure> {
     let security =
         Security::from_properties(properties).map_err(|error| Failure::usage(error.to_string()))?;
     security.remarks().iter().for_each(|remark| eprintln!("{remark}"));
+    Ok(security)
+}
+
+fn set(properties: &Properties) -> Result<(), Failure> {
+    let security = load(properties)?;
     if security.has_tls() || security.has_login() {
         security.set_for_process();
     }

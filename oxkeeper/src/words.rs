@@ -12,13 +12,18 @@ pub const TIMEOUT_MS: u64 = 5000;
 
 /// Returns a server's name and port; the defaults are `localhost` and 2181.
 pub fn address(text: &str) -> Result<(String, u16), Failure> {
+    address_or(text, 2181)
+}
+
+/// Like [`address`], with another default port.
+pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failure> {
     let wrong = || Failure::usage(format!("{text} is no host:port"));
     let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(wrong);
     if let Some(rest) = text.strip_prefix('[') {
         let (host, after) = rest.split_once(']').ok_or_else(wrong)?;
         return match after.strip_prefix(':') {
             Some(number) => Ok((host.to_owned(), port(number)?)),
-            None if after.is_empty() => Ok((host.to_owned(), 2181)),
+            None if after.is_empty() => Ok((host.to_owned(), default_port)),
             None => Err(wrong()),
         };
     }
@@ -27,12 +32,12 @@ pub fn address(text: &str) -> Result<(String, u16), Failure> {
             Ok((if host.is_empty() { "localhost" } else { host }.to_owned(), port(number)?))
         }
         // An IPv6 address without a port.
-        Some(_) => Ok((text.to_owned(), 2181)),
+        Some(_) => Ok((text.to_owned(), default_port)),
         None if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => {
             Ok(("localhost".to_owned(), port(text)?))
         }
         None if text.is_empty() => Err(wrong()),
-        None => Ok((text.to_owned(), 2181)),
+        None => Ok((text.to_owned(), default_port)),
     }
 }
 

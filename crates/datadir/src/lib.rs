@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod archive;
 pub mod backup;
 pub mod comparer;
 pub mod earlier;

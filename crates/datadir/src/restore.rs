@@ -1,6 +1,10 @@
 //! Restores a state from a backup or data directory: the newest one, or that at a zxid or time. It
 //! is checked, and written as a snapshot on which a server can start, Java's too.
 
+mod snapshot_file;
+
+pub use snapshot_file::SnapshotFile;
+
 use crate::snapshot::{Snapshot, exact_from, load_on, verify};
 use crate::{Calendar, Failure, OnBytes, earlier};
 use oxkeeper_proto::Zxid;
@@ -16,6 +20,7 @@ use oxkeeper_store::{Directories, DiskRef, RealDisk};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -46,6 +51,32 @@ pub struct Restored {
     pub digests_matched: u64,
     /// Messages for the operator.
     pub notes: Vec<String>,
+}
+
+impl Restored {
+    /// Removes all sessions and their ephemeral znodes. A client whose session survived a restore
+    /// would not notice that its locks and cached data have changed.
+    pub fn expire_sessions(&mut self) {
+        let sessions: Vec<_> = self.tree.sessions().map(|(session, _)| session).collect();
+        for session in sessions {
+            self.tree.kill_session(session, self.zxid, &mut NoopSink);
+        }
+    }
+
+    /// Moves the state to the start of a later epoch. Servers refuse clients that have seen a
+    /// higher zxid than their own, and an empty directory has no epoch files to continue from.
+    ///
+    /// # Errors
+    /// The zxid would overflow.
+    pub fn bump_epoch(&mut self, epochs: NonZeroU32) -> Result<(), Failure> {
+        let epoch = self.zxid.epoch().saturating_add(epochs.get());
+        if epoch >= i32::MAX.unsigned_abs() {
+            return Err(Failure::usage(format!("--bump-epoch {epochs} overflows the zxid")));
+        }
+        self.zxid = Zxid::new(epoch, 0);
+        self.tree.set_last_zxid(self.zxid);
+        Ok(())
+    }
 }
 
 /// The result of an attempt to restore a state from one snapshot.
@@ -88,10 +119,7 @@ pub fn build_with_progress(
 ) -> Result<Restored, Failure> {
     let disk = RealDisk::shared();
     if !from.snapshots().is_dir() {
-        return Err(Failure::unexpected(format!(
-            "{} is no backup and no dataDir: there is no version-2 in it",
-            from.data.display()
-        )));
+        return snapshot_file::build(&from.data, point, ignore_digests);
     }
     let snapshots = list(&disk, &from.snapshots(), names::is_plain_snapshot, names::snapshot_zxid)?;
     check_source(&disk, from, point, &snapshots)?;
@@ -522,6 +550,21 @@ fn list(
         .collect();
     found.sort_by_key(|log| log.zxid);
     Ok(found)
+}
+
+/// Returns whether the directories contain a snapshot or a transaction log.
+///
+/// # Errors
+/// A directory exists and cannot be read.
+pub fn has_data(directories: &Directories) -> Result<bool, Failure> {
+    let zxid = |name: &str| names::log_zxid(name).or_else(|| names::snapshot_zxid(name));
+    for directory in [directories.snapshots(), directories.logs()] {
+        if directory.exists() && !list(&RealDisk::shared(), &directory, |_| true, zxid)?.is_empty()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// What the target of [`write()`] may contain.

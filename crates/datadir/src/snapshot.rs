@@ -62,11 +62,7 @@ pub(crate) fn load_on(
 fn damaged(path: &Path, reason: &str) -> Failure {
     Failure {
         exit_code: EXIT_UNEXPECTED_ERROR,
-        message: format!(
-            "{} is no snapshot, or a damaged one: {reason}. Take another one; the server does so \
-             by itself.",
-            path.display()
-        ),
+        message: format!("{} is corrupt or not a snapshot: {reason}", path.display()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::Local;
-use crate::{java, load, locate, manual, output, preflight, when, words};
+use crate::{download, java, load, locate, manual, output, preflight, when, words};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_cli::progress::Progress;
@@ -12,6 +12,7 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
 use std::io::{self, IsTerminal as _, Write};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -189,6 +190,9 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
+    if matches.contains_id("server") {
+        return download::run(matches);
+    }
     let source = places(matches, "from")?.expect("one of them is required");
     let target = path(matches, "to").expect("required");
     let mut shipping = backup::Backup::open(source, target)?;
@@ -241,6 +245,13 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
+    let target = places(matches, "to")?;
+    if let Some(to) = target.as_ref().filter(|_| matches.get_flag("if-empty"))
+        && restore::has_data(to)?
+    {
+        say!("Restore skipped: {} already contains data", to.data.display());
+        return Ok(0);
+    }
     let local = Local::new();
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
     let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
@@ -272,7 +283,13 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         restored.transactions,
         restored.digests_matched
     );
-    if let Some(to) = places(matches, "to")? {
+    if let Some(to) = target {
+        if matches.get_flag("expire-sessions") {
+            restored.expire_sessions();
+        }
+        if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
+            restored.bump_epoch(epochs)?;
+        }
         let is_member = matches.get_flag("member")
             || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
         let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };

@@ -36,6 +36,10 @@ fn files(help: &'static str) -> Arg {
         .help(help)
 }
 
+fn define(help: &'static str) -> Arg {
+    Arg::new("define").short('D').value_name("NAME=VALUE").action(ArgAction::Append).help(help)
+}
+
 fn timeout() -> Arg {
     option("timeout", "MS", "How long to wait for an answer; also with a unit, as in 5s")
         .value_parser(when::duration_ms)
@@ -278,7 +282,28 @@ pub(super) fn snapshot(command: Command) -> Command {
 }
 
 pub(super) fn backup(command: Command) -> Command {
+    let remote = [
+        option(
+            "server",
+            "URL",
+            "AdminServers to try in order: [https://]HOST[:8080][/commands],...",
+        )
+        .value_delimiter(',')
+        .action(ArgAction::Append),
+        path_option("auth-file", "FILE", "File with USER:PASSWORD for digest authentication"),
+        switch("x509", "Authenticate with the TLS client certificate").conflicts_with("auth-file"),
+        define("TLS client property, such as zookeeper.ssl.trustStore.location=ca.pem"),
+        path_option("client-configuration", "FILE", "File with TLS client properties"),
+        timeout().help("Time limit for each download, in ms or with a unit").default_value("10m"),
+        switch("allow-fuzzy", "Accept an inconsistent snapshot from a busy ZooKeeper server"),
+    ];
     command
+        .args(remote.map(|argument| {
+            argument
+                .conflicts_with_all(["config", "from", "log-dir", "interval"])
+                .help_heading("Backup over the network")
+        }))
+        .group(clap::ArgGroup::new("source").args(["config", "from", "server"]).required(true))
         .arg(
             path_option(
                 "config",
@@ -287,10 +312,7 @@ pub(super) fn backup(command: Command) -> Command {
             )
             .conflicts_with_all(["from", "log-dir"]),
         )
-        .arg(
-            path_option("from", "DIR", "The server's dataDir, in place of --config")
-                .required_unless_present("config"),
-        )
+        .arg(path_option("from", "DIR", "The server's dataDir, in place of --config"))
         .arg(path_option("log-dir", "DIR", "The server's dataLogDir, if it has one"))
         .arg(path_option("to", "DIR", "Where the backup is, or is to be").required(true))
         .arg(switch("once", "Ship what is there, and end"))
@@ -318,7 +340,10 @@ pub(super) fn backup(command: Command) -> Command {
 
 pub(super) fn restore(command: Command) -> Command {
     command
-        .arg(path_option("from", "DIR", "The backup, or any dataDir").required(true))
+        .arg(
+            path_option("from", "PATH", "Snapshot file, backup directory or dataDir")
+                .required(true),
+        )
         .arg(path_option("from-log-dir", "DIR", "The dataLogDir that belongs to it, if it has one"))
         .arg(
             path_option(
@@ -361,6 +386,19 @@ pub(super) fn restore(command: Command) -> Command {
             "Keep the state that is there under names that begin with oxkeeper.aside, and write \
              the restored one",
         ))
+        .arg(
+            switch("if-empty", "Do nothing, and exit with 0, if the target already contains data")
+                .conflicts_with_all(["move-aside", "check"]),
+        )
+        .arg(switch("expire-sessions", "Remove all sessions and their ephemeral znodes"))
+        .arg(
+            option(
+                "bump-epoch",
+                "N",
+                "Add N to the epoch, so that clients that saw later zxids can connect",
+            )
+            .value_parser(value_parser!(u32).range(..=1_000_000)),
+        )
         .arg(
             switch("check", "Only find out whether that state can be restored")
                 .conflicts_with_all(["to", "config", "member", "move-aside"]),
@@ -449,13 +487,7 @@ pub(super) fn preflight(command: Command) -> Command {
                 .value_hint(clap::ValueHint::FilePath)
                 .help("The server's configuration"),
         )
-        .arg(
-            Arg::new("define")
-                .short('D')
-                .value_name("NAME=VALUE")
-                .action(clap::ArgAction::Append)
-                .help("A property of the server"),
-        )
+        .arg(define("Server property"))
         .arg(switch("offline", "Look at this member's files only, and ask no other member"))
         .after_help(
             "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for \
@@ -463,6 +495,29 @@ pub(super) fn preflight(command: Command) -> Command {
              configuration, or 1 if it would miss what only the scripts read (java.env), or if \
              the ensemble speaks against stopping this member now or needs \
              oxkeeper.compatibleWith.",
+        )
+}
+
+pub(super) fn wait_voters(command: Command) -> Command {
+    command
+        .arg(
+            Arg::new("server")
+                .value_name("HOST:PORT")
+                .num_args(1..)
+                .value_delimiter(',')
+                .required(true)
+                .help("Metrics ports (default 7000); every address of each host is queried"),
+        )
+        .arg(
+            option("max", "N", "Wait until there are at most N voters")
+                .value_parser(value_parser!(u32).range(1..))
+                .required(true),
+        )
+        .arg(timeout().help("How long to wait, in ms or with a unit").default_value("4m"))
+        .after_help(
+            "Run it after lowering the number in oxkeeper.ensembleSizeFile, and before stopping \
+             the surplus servers. It exits with 0 without waiting if no server is serving, or if \
+             the servers have no size file. The exit code is 1 after the timeout.",
         )
 }
 

@@ -10,7 +10,7 @@ mod arguments;
 
 pub use actions::directories_of;
 
-use crate::{certs, ended, harness, history, manual, preflight, security};
+use crate::{certs, ended, harness, history, manual, preflight, security, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_config::table;
 use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
@@ -120,6 +120,12 @@ const SUBCOMMANDS: &[Subcommand] = &[
         about: "Check a configuration and its directories before a start or an upgrade",
         arguments: arguments::preflight,
         run: Run::Parsed(actions::check),
+    },
+    Subcommand {
+        name: "wait-voters",
+        about: "Wait until an ensemble has shrunk to a number of voters",
+        arguments: arguments::wait_voters,
+        run: Run::Parsed(wait_voters::run),
     },
     Subcommand {
         name: "certs",

@@ -6,8 +6,11 @@
 
 use super::Variable;
 use super::variables::is_yes;
+use crate::{java, security};
 use oxkeeper_datadir::Failure;
+use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties::escape_value;
+use std::path::Path;
 
 /// Where passwords for SASL are, beside zoo.cfg.
 pub const JAAS_FILE: &str = "zoo_jaas.conf";
@@ -27,6 +30,7 @@ pub const VARIABLES: &[&str] = &[
     "ZOO_QUORUM_SERVER_USERS",
     "ZOO_SERVER_PASSWORDS",
     "ZOO_SERVER_USERS",
+    "ZOO_SUPER_CREDENTIALS_FILE",
     "ZOO_TLS_CLIENT_AUTH",
     "ZOO_TLS_CLIENT_ENABLE",
     "ZOO_TLS_CLIENT_KEYSTORE_FILE",
@@ -107,6 +111,28 @@ fn stores(variable: Variable<'_>, beginning: &str, option: &str) -> Vec<String> 
         }
     }
     lines
+}
+
+/// Returns the option that makes the user in `ZOO_SUPER_CREDENTIALS_FILE` the super user. A
+/// `superDigest` in zoo.cfg or in the JVM flags takes precedence.
+///
+/// # Errors
+/// The file is unreadable or malformed.
+pub fn super_digest_option(
+    zoo_cfg: &Path,
+    variable: Variable<'_>,
+) -> Result<Option<String>, Failure> {
+    let Some(file) = variable("ZOO_SUPER_CREDENTIALS_FILE") else { return Ok(None) };
+    let credentials = security::read_credentials(Path::new(&file))?;
+    let mut properties =
+        Properties::of_environment(|name| variable(&name.replace("CLIENT_", "SERVER_")));
+    // The server reports an unreadable zoo.cfg.
+    let _ = properties.load_file(zoo_cfg);
+    let algorithm = properties
+        .get("DigestAuthenticationProvider.digestAlg")
+        .or_else(|| properties.get("zookeeper.DigestAuthenticationProvider.digestAlg"));
+    let digest = java::digest(algorithm.unwrap_or("SHA1"), &credentials)?;
+    Ok(Some(format!("-Dzookeeper.DigestAuthenticationProvider.superDigest={digest}")))
 }
 
 /// Returns the JAAS file, if somebody has to log in.

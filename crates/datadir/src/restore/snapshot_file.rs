@@ -1,0 +1,117 @@
+//! Restores from one snapshot without transaction logs, such as a download from the AdminServer.
+//!
+//! Oxkeeper's snapshots show the tree at exactly one zxid. ZooKeeper's are fuzzy if clients wrote
+//! while they were taken, and only a log replay could make them consistent. The digest at the end
+//! of the file tells the two apart.
+
+use super::{Point, Restored, with_notes};
+use crate::{Failure, archive, snapshot};
+use oxkeeper_proto::Zxid;
+use oxkeeper_proto::txn::DIGEST_VERSION;
+use oxkeeper_store::RealDisk;
+use std::path::{Path, PathBuf};
+
+/// A snapshot with valid checksums.
+pub struct SnapshotFile {
+    /// Its content.
+    pub state: Restored,
+    /// The evidence that it is fuzzy, if there is any.
+    pub inconsistency: Option<String>,
+}
+
+impl SnapshotFile {
+    /// Loads and verifies a file.
+    ///
+    /// # Errors
+    /// It is unreadable, truncated or corrupt.
+    pub fn load(path: &Path) -> Result<Self, Failure> {
+        let failed = |reason| Failure::unexpected(format!("{}: {reason}", path.display()));
+        let loaded = snapshot::load(path)?;
+        let end = loaded.end.clone().map_err(failed)?;
+        // A file that is truncated between two sections has valid checksums, but no last zxid.
+        let declared = loaded.name_zxid.or(end.last_zxid).ok_or_else(|| {
+            failed(
+                "the snapshot has no last zxid. It is truncated, or it was written before \
+                 ZooKeeper 3.9 and needs its original name, snapshot.<zxid>"
+                    .to_owned(),
+            )
+        })?;
+        let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?;
+        let mut tree = loaded.tree;
+        tree.set_last_zxid(zxid);
+        let mut notes = Vec::new();
+        // A server that has applied no transaction writes a digest of zeros.
+        let digest = end.digest.filter(|it| it.version == DIGEST_VERSION && it.zxid > Zxid::ZERO);
+        let inconsistency = match digest {
+            Some(stored) => (stored.digest != tree.digest()).then(|| {
+                format!("expected digest {:#x}, computed {:#x}", stored.digest, tree.digest())
+            }),
+            None if zxid > declared => Some(format!("begun at zxid {declared}, ended at {zxid}")),
+            None => {
+                notes.push("The snapshot has no digest; only its checksums were verified".into());
+                None
+            }
+        };
+        let snapshot = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let state = Restored {
+            tree,
+            zxid,
+            time_ms: None,
+            snapshot,
+            transactions: 0,
+            digests_matched: 0,
+            notes,
+        };
+        Ok(Self { state, inconsistency })
+    }
+}
+
+/// Restores a snapshot file, or the newest one of an [`archive`].
+pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<Restored, Failure> {
+    let path = if from.is_file() { from.to_owned() } else { newest_in(from)? };
+    let SnapshotFile { mut state, inconsistency } = SnapshotFile::load(&path)?;
+    if point != Point::End && point != Point::Zxid(state.zxid) {
+        return Err(Failure::usage(format!(
+            "{} holds only the state at zxid {}. Remove --to-zxid or --to-time, and select a \
+             snapshot with --from FILE",
+            path.display(),
+            state.zxid
+        )));
+    }
+    if let Some(evidence) = inconsistency {
+        let reason = format!("{} is a fuzzy snapshot ({evidence})", path.display());
+        if !ignore_digests {
+            return Err(Failure::unexpected(format!(
+                "{reason}. Restore from a directory that also has the transaction logs, or accept \
+                 partly applied transactions with --ignore-digests"
+            )));
+        }
+        state.notes.push(reason);
+    }
+    Ok(state)
+}
+
+/// Returns the newest snapshot of an archive. Errors list the choices, since the image has no `ls`.
+fn newest_in(directory: &Path) -> Result<PathBuf, Failure> {
+    let refuse = |reason: &str, entries: &[archive::Entry]| {
+        let choices: Vec<_> =
+            entries.iter().map(|it| format!("available: {}", it.name())).collect();
+        Err(Failure::unexpected(with_notes(&format!("{} {reason}", directory.display()), &choices)))
+    };
+    if matches!(directory.try_exists(), Ok(false)) {
+        let siblings = directory.parent().and_then(|parent| archive::list(parent).ok());
+        return refuse("does not exist", &siblings.unwrap_or_default());
+    }
+    let entries = archive::list(directory)?;
+    match entries.last() {
+        None => {
+            refuse("is not a backup or dataDir: it has no version-2 and no saved snapshot", &[])
+        }
+        Some(newest) if entries.iter().any(|entry| entry.zxid > newest.zxid) => refuse(
+            "has an older snapshot with a higher zxid than its newest, which may have been taken \
+             after a data loss. Select a file by name",
+            &entries,
+        ),
+        Some(newest) => Ok(directory.join(newest.name())),
+    }
+}

@@ -1,0 +1,104 @@
+//! Lets the tools in a container connect to a secure client port with the server's own certificate.
+
+use oxkeeper_config::{Outline, PortSource};
+use oxkeeper_driver::Properties;
+use std::path::Path;
+
+const SECURE: &str = "zookeeper.client.secure";
+const KEY_STORE: &str = "zookeeper.ssl.keyStore.";
+const TRUST_STORE: &str = "zookeeper.ssl.trustStore.";
+
+/// Returns the server's key store and trust store as client properties, in the form `name=value`.
+pub fn stores(outline: &Outline) -> Vec<String> {
+    let properties = || outline.properties.0.iter();
+    let mut stores: Vec<String> = properties()
+        .filter(|(name, _)| name.starts_with(KEY_STORE) || name.starts_with(TRUST_STORE))
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    // With `ssl.clientAuth=none` the server has no trust store, but its Secret usually has the CA.
+    if !stores.iter().any(|store| store.starts_with(TRUST_STORE)) {
+        let own = properties().find(|(name, _)| name.strip_prefix(KEY_STORE) == Some("location"));
+        let ca = own.map(|(_, file)| Path::new(file).with_file_name("ca.crt"));
+        let ca = ca.filter(|file| file.exists());
+        stores.extend(ca.map(|file| format!("{TRUST_STORE}location={}", file.display())));
+    }
+    stores
+}
+
+/// Returns the arguments to insert after the name of a subcommand. Returns `None` if it connects to
+/// a plaintext port, or if the user has configured TLS in `arguments` or in the `environment`.
+pub fn options(
+    arguments: &[String],
+    zoo_cfg: &Path,
+    environment: &Properties,
+) -> Option<Vec<String>> {
+    let (subcommand, rest) = arguments.split_first()?;
+    let is_explicit =
+        |word: &String| word.contains(SECURE) || word.contains("-client-configuration");
+    if environment.get(SECURE).is_some() || rest.iter().any(is_explicit) {
+        return None;
+    }
+    let outline = Outline::read(zoo_cfg).ok()?;
+    let mut file = Properties::default();
+    file.load_file(zoo_cfg).ok()?;
+    let port = format!(":{}", file.get("secureClientPort")?);
+    let is_tls_only = outline.client_port.as_ref()?.source == PortSource::SecureClientPort;
+    let local = format!("localhost{port}");
+    let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
+        ("cli", Some(server)) => (server, vec![]),
+        ("cli", None) if is_tls_only => (&*local, vec!["-server".to_owned(), local.clone()]),
+        ("preflight", _) if is_tls_only => (&*local, vec![]),
+        ("status", _) if is_tls_only && rest.iter().all(|word| word == "--cluster") => {
+            (&*local, vec![local.clone()])
+        }
+        ("status" | "4lw", _) => (&**rest.iter().find(|word| word.ends_with(&port))?, vec![]),
+        _ => return None,
+    };
+    let hosts = server.split('/').next().filter(|hosts| hosts.ends_with(&port))?;
+    let mut definitions = stores(&outline);
+    definitions.push(format!("{SECURE}=true"));
+    // The certificate names the pod and its Service, but rarely localhost.
+    if hosts == local {
+        definitions.push("zookeeper.ssl.hostnameVerification=false".to_owned());
+    }
+    definitions.retain(|it| it.split('=').next().and_then(|name| environment.get(name)).is_none());
+    options.extend(definitions.iter().map(|definition| format!("-D{definition}")));
+    Some(options)
+}
+
+/// Returns the value of `-server`, `--server` or `--server=`.
+fn cli_server(arguments: &[String]) -> Option<&str> {
+    arguments.iter().enumerate().find_map(|(index, word)| match word.as_str() {
+        "-server" | "--server" => arguments.get(index + 1).map(String::as_str),
+        _ => word.strip_prefix("--server="),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_connections_to_the_secure_port_get_the_certificate() {
+        let directory = tempfile::tempdir().unwrap();
+        let zoo_cfg = directory.path().join("zoo.cfg");
+        let tls = "-Dzookeeper.ssl.keyStore.location=/k/k -Dzookeeper.client.secure=true";
+        let local = format!("{tls} -Dzookeeper.ssl.hostnameVerification=false");
+        for (plain, line, expected) in [
+            ("", "cli ls /", Some(format!("-server localhost:3181 {local}"))),
+            ("", "preflight zoo.cfg", Some(local.clone())),
+            ("", "status", Some(format!("localhost:3181 {local}"))),
+            ("", "cli -server other:2181 set /a b:3181", None),
+            ("", "cli -Dzookeeper.client.secure=true ls /", None),
+            ("clientPort=2181", "cli ls /", None),
+            ("clientPort=2181", "cli --server=zk:3181/app ls /", Some(tls.to_owned())),
+            ("clientPort=2181", "4lw srvr zk:3181", Some(tls.to_owned())),
+        ] {
+            let text = format!("secureClientPort=3181\nssl.keyStore.location=/k/k\n{plain}");
+            std::fs::write(&zoo_cfg, text).unwrap();
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let found = options(&words, &zoo_cfg, &Properties::default());
+            assert_eq!(found.map(|words| words.join(" ")), expected, "{line}");
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! `oxkeeper backup --server`: downloads a snapshot from the AdminServer of Oxkeeper or of
+//! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes verification.
+
+use crate::http::{self, Response, Url};
+use crate::security;
+use clap::ArgMatches;
+use oxkeeper_cli::progress::Progress;
+use oxkeeper_datadir::Failure;
+use oxkeeper_datadir::archive::{self, Archive, Entry};
+use oxkeeper_driver::{Connection, Security};
+use oxkeeper_java_text::system_text;
+use serde_json::Value;
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const DEFAULT_PORT: u16 = 8080;
+/// An unresponsive server is skipped after this time, not after the much longer `--timeout`.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Attempts per server while it is rate limited or its snapshots are fuzzy.
+const MAX_ATTEMPTS: usize = 3;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+    let texts = |name| matches.get_many::<String>(name).into_iter().flatten();
+    let path = |name| matches.get_one::<PathBuf>(name).map(PathBuf::as_path);
+    let servers = texts("server").map(|text| Url::parse(text, DEFAULT_PORT));
+    let servers = servers.collect::<Result<Vec<_>, _>>()?;
+    let has_https = servers.iter().any(|server| server.is_https);
+    let has_tls_flags = texts("define").next().is_some() || path("client-configuration").is_some();
+    if !has_https && (has_tls_flags || matches.get_flag("x509")) {
+        return Err(Failure::usage("TLS options need a server URL that begins with https://"));
+    }
+    let client = Client {
+        tls: match has_https {
+            true => security::for_https(texts("define"), path("client-configuration"))?,
+            false => Security::default(),
+        },
+        authorization: match path("auth-file") {
+            Some(file) => format!("digest {}", security::read_credentials(file)?),
+            None if matches.get_flag("x509") => "x509".to_owned(),
+            // The header is mandatory, even if the ACL of `/` is open.
+            None => "ip".to_owned(),
+        },
+        timeout: Duration::from_millis(*matches.get_one("timeout").expect("it has a default")),
+        allows_fuzzy: matches.get_flag("allow-fuzzy"),
+        directory: path("to").expect("required"),
+    };
+    let mut archive = Archive::open(client.directory)?;
+    if let Some(warning) = archive.warning() {
+        eprintln!("{warning}");
+    }
+    let saved = client.save_from_any(servers, &mut archive)?;
+    if let Some(count) = matches.get_one::<i32>("retain") {
+        for entry in archive.retain(count.unsigned_abs() as usize, &saved)? {
+            eprintln!(
+                "Keeping {}: its zxid is higher than the server's. Check whether the ensemble has \
+                 lost data, and delete the file if it is obsolete",
+                entry.name()
+            );
+        }
+    }
+    Ok(0)
+}
+
+/// Why one attempt has failed.
+struct AttemptError {
+    reason: String,
+    is_transient: bool,
+}
+
+impl From<Failure> for AttemptError {
+    fn from(failure: Failure) -> Self {
+        Self { reason: failure.message, is_transient: false }
+    }
+}
+
+impl From<io::Error> for AttemptError {
+    fn from(error: io::Error) -> Self {
+        Self { reason: system_text(&error), is_transient: false }
+    }
+}
+
+struct Client<'a> {
+    tls: Security,
+    authorization: String,
+    timeout: Duration,
+    allows_fuzzy: bool,
+    directory: &'a Path,
+}
+
+impl Client<'_> {
+    fn save_from_any(
+        &self,
+        mut servers: Vec<Url>,
+        archive: &mut Archive,
+    ) -> Result<Entry, Failure> {
+        for attempt in 0..MAX_ATTEMPTS {
+            if attempt > 0 && !servers.is_empty() {
+                std::thread::sleep(RETRY_INTERVAL);
+            }
+            for server in std::mem::take(&mut servers) {
+                match self.save(&server, archive) {
+                    Ok(entry) => return Ok(entry),
+                    Err(AttemptError { reason, is_transient }) => {
+                        eprintln!("{server}: {}", oxkeeper_cli::harmless(&reason));
+                        servers.extend(is_transient.then_some(server));
+                    }
+                }
+            }
+        }
+        Err(Failure::unexpected(
+            "Backup failed: no snapshot was saved. Older backups are unchanged",
+        ))
+    }
+
+    fn save(&self, server: &Url, archive: &mut Archive) -> Result<Entry, AttemptError> {
+        let probe = self.get(server, "is_read_only", None, PROBE_TIMEOUT.min(self.timeout))?;
+        if read_json(probe)?["read_only"] == true {
+            return Err(
+                Failure::unexpected("the server is read-only, so its data may be stale").into()
+            );
+        }
+        let progress = Progress::step("Downloading and verifying the snapshot");
+        let mut response =
+            self.get(server, "snapshot?streaming=true", Some(&self.authorization), self.timeout)?;
+        if response.status != 200 || response.is_json {
+            read_json(response)?;
+            return Err(Failure::unexpected("the response contains no snapshot").into());
+        }
+        let download = archive.receive(&mut response)?;
+        drop(progress);
+        if let Some(evidence) = &download.snapshot.inconsistency {
+            let reason = format!("the snapshot is fuzzy ({evidence})");
+            if !self.allows_fuzzy {
+                let reason = format!(
+                    "{reason}, as ZooKeeper's are while clients write. Use --config on the server \
+                     to include the transaction logs, or accept it with --allow-fuzzy"
+                );
+                return Err(AttemptError { reason, is_transient: true });
+            }
+            eprintln!("{server}: {reason}; restoring it needs --ignore-digests");
+        }
+        let now = jiff::Timestamp::now().strftime(archive::TIME_FORMAT);
+        let entry = download.commit(now.to_string())?;
+        let state = &download.snapshot.state;
+        state.notes.iter().for_each(|note| eprintln!("{note}"));
+        say!(
+            "Saved {}: zxid {}, {} nodes, from {server}",
+            self.directory.join(entry.name()).display(),
+            state.zxid,
+            state.tree.node_count() - 1
+        );
+        Ok(entry)
+    }
+
+    fn get(
+        &self,
+        server: &Url,
+        command: &str,
+        authorization: Option<&str>,
+        timeout: Duration,
+    ) -> io::Result<Response<BufReader<Connection>>> {
+        let security = if server.is_https { &self.tls } else { &Security::default() };
+        let connection = Connection::open_host(security, &server.host, server.port, timeout)?;
+        let commands = if server.path.is_empty() { "/commands" } else { &server.path };
+        http::get(connection, server, &format!("{commands}/{command}"), authorization)
+    }
+}
+
+/// Reads a command's response. The AdminServer reports some errors with status 200, and others
+/// with a status but no text.
+fn read_json(response: Response<BufReader<Connection>>) -> Result<Value, AttemptError> {
+    let status = response.status;
+    let json: Value = serde_json::from_str(&response.text()?).unwrap_or_default();
+    let advice = match (status, json["error"].as_str()) {
+        (200, None) if json.is_object() => return Ok(json),
+        (200, Some(error)) if error.starts_with("Unknown command") => {
+            "unknown command; this needs ZooKeeper 3.9 or later, and a URL without a command name"
+        }
+        (401 | 403, _) => {
+            "access denied; use --auth-file or --x509 for the super user, or for a user with all \
+             permissions on /"
+        }
+        (_, Some(error)) => error,
+        (429, _) => "rate limited by admin.rateLimiterIntervalInMS",
+        (503, _) => "unavailable; check that admin.snapshot.enabled is true",
+        (500, _) => "the server could not take a snapshot; see its log",
+        _ => "not an AdminServer response; check the scheme, admin.serverPort and admin.commandURL",
+    };
+    Err(AttemptError { reason: format!("HTTP {status}: {advice}"), is_transient: status == 429 })
+}

@@ -1,0 +1,107 @@
+//! `oxkeeper wait-voters`: waits until an ensemble has shrunk to the size in its
+//! `oxkeeper.ensembleSizeFile`. The Helm chart runs it before Kubernetes stops surplus pods.
+//!
+//! It reads only the metrics port, so it needs no credentials. It does not wait for an ensemble
+//! that is down, because the upgrade that it would block may be the repair.
+
+use crate::http::{self, Url};
+use clap::ArgMatches;
+use oxkeeper_datadir::Failure;
+use oxkeeper_driver::{Connection, Security};
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const DEFAULT_PORT: u16 = 7000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// An ensemble counts as down after so many polls. A single poll could hit an election, or come
+/// before the network policy admits this new pod.
+const MAX_EMPTY_POLLS: usize = 4;
+
+/// What a serving server reports.
+struct Report {
+    address: SocketAddr,
+    voters: u32,
+    /// The number in its size file, if it has one.
+    wanted: Option<u32>,
+}
+
+impl Report {
+    fn fetch(server: &Url, address: SocketAddr) -> Option<Self> {
+        let connection =
+            Connection::open(&Security::default(), &server.host, address, REQUEST_TIMEOUT).ok()?;
+        let metrics = http::get(connection, server, "/metrics", None).ok()?.text().ok()?;
+        let gauge = |name: &str| {
+            let text = metrics.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '))?;
+            Some(text.parse::<f64>().ok()? as u32).filter(|count| *count > 0)
+        };
+        let wanted = gauge("oxkeeper_wanted_voters");
+        Some(Self { address, voters: gauge("quorum_size")?, wanted })
+    }
+
+    fn line(&self) -> String {
+        let wanted = self.wanted.map_or("none".to_owned(), |count| count.to_string());
+        format!("\n  {}: {} voters, size file: {wanted}", self.address, self.voters)
+    }
+}
+
+pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+    let servers = matches.get_many::<String>("server").expect("required");
+    let servers = servers.map(|it| Url::parse(it, DEFAULT_PORT)).collect::<Result<Vec<_>, _>>()?;
+    if servers.iter().any(|server| server.is_https) {
+        return Err(Failure::usage("HTTPS is not supported; use metricsProvider.httpPort"));
+    }
+    let max: u32 = *matches.get_one("max").expect("required");
+    let timeout = Duration::from_millis(*matches.get_one("timeout").expect("it has a default"));
+    let (started, mut polls) = (Instant::now(), 0);
+    // Empty until a server has been seen serving. After that, an outage no longer ends the wait.
+    let mut last_status = String::new();
+    loop {
+        let reports = poll(&servers);
+        polls += 1;
+        if reports.is_empty() {
+            if last_status.is_empty() && polls == MAX_EMPTY_POLLS {
+                say!("Not waiting: no server is reachable and serving");
+                return Ok(0);
+            }
+        } else if reports.iter().all(|report| report.voters <= max) {
+            say!("The ensemble has at most {max} voters");
+            return Ok(0);
+        } else if reports.iter().any(|report| report.wanted.is_none())
+            && reports.iter().all(|report| report.wanted <= Some(max))
+        {
+            say!("Not waiting: servers without oxkeeper.ensembleSizeFile leave when they stop");
+            return Ok(0);
+        } else {
+            let status: String = reports.iter().map(Report::line).collect();
+            if status != last_status {
+                say!("Waiting for at most {max} voters:{status}");
+                last_status = status;
+            }
+        }
+        if !last_status.is_empty() && started.elapsed() >= timeout {
+            return Err(Failure::unexpected(format!(
+                "Timed out waiting for at most {max} voters:{last_status}\nCheck that the first \
+                 {max} servers are running and have the new size file, and retry. The shrink \
+                 stays requested: to cancel it, set the previous size again (helm rollback)"
+            )));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Queries every address of every name in parallel. A headless Service has one for each pod.
+fn poll(servers: &[Url]) -> Vec<Report> {
+    let mut reports: Vec<Report> = thread::scope(|scope| {
+        let mut requests = Vec::new();
+        for server in servers {
+            for address in (&*server.host, server.port).to_socket_addrs().into_iter().flatten() {
+                requests.push(scope.spawn(move || Report::fetch(server, address)));
+            }
+        }
+        requests.into_iter().filter_map(|request| request.join().expect("no panic")).collect()
+    });
+    reports.sort_by_key(|report| report.address);
+    reports
+}

@@ -1,0 +1,234 @@
+//! `backup --server`, the restore of its files, and `wait-voters`. Mock servers inject the faults.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use oxkeeper_datadir::{archive, snapshot};
+use oxkeeper_driver::client::CreateMode;
+use oxkeeper_driver::{Acl, ZooKeeper};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::RealDisk;
+use oxkeeper_store::names::Compression;
+use oxkeeper_store::snapshot::{SnapshotWriter, decode_snapshot_framing};
+use oxkeeper_testkit::ports::free_port;
+use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_until};
+use tempfile::TempDir;
+
+struct Sandbox(TempDir);
+
+impl Sandbox {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        command.args(line.split_whitespace()).current_dir(&self.0);
+        command
+    }
+
+    /// Runs `oxkeeper`, and checks its exit code and a part of its output.
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, part: &str) {
+        let output = self.command(line).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && text.contains(part), "{line}: {text}");
+    }
+
+    /// Starts a server on a dataDir. Returns it with a session and its AdminServer's address.
+    fn start(&self, data: &str, options: &str) -> (ChildGuard, ZooKeeper, String) {
+        let [port, admin] = [(); 2].map(|()| free_port().unwrap());
+        let text = format!(
+            "dataDir={data}\nclientPortAddress=127.0.0.1\nclientPort={port}\npreAllocSize=64\n\
+             admin.serverAddress=127.0.0.1\nadmin.serverPort={admin}\n{options}"
+        );
+        fs::write(self.path("zoo.cfg"), text).unwrap();
+        let server = ChildGuard::spawn(self.command("zoo.cfg").stderr(Stdio::null()));
+        let mut status = self.command(&format!("status 127.0.0.1:{port}"));
+        wait_until("the server serves", || status.output().unwrap().status.success());
+        let client = ZooKeeper::connect(&format!("127.0.0.1:{port}"), 30_000).unwrap();
+        assert!(client.wait_connected(TIMEOUT).is_connected());
+        (server, client, format!("127.0.0.1:{admin}"))
+    }
+
+    /// Saves a snapshot with a persistent and an ephemeral znode in `backup`, and returns it.
+    fn save(&self, options: &str) -> Vec<u8> {
+        let (_server, client, admin) = self.start("source", options);
+        for (path, mode) in [("/kept", CreateMode::PERSISTENT), ("/lock", CreateMode::EPHEMERAL)] {
+            client.create(path, None, &Acl::open(), mode, -1).unwrap();
+        }
+        self.expect(&format!("backup --server {admin} --to backup"), 0, "zxid 0x3");
+        fs::read(self.path("backup").join(&self.saved()[0])).unwrap()
+    }
+
+    fn saved(&self) -> Vec<String> {
+        archive::list(&self.path("backup")).unwrap().iter().map(archive::Entry::name).collect()
+    }
+}
+
+fn response(status_and_headers: &str, body: &[u8]) -> Vec<u8> {
+    [format!("HTTP/1.1 {status_and_headers}\r\n\r\n").as_bytes(), body].concat()
+}
+
+/// Sends each response to one connection, and then stops listening. Returns its address.
+fn mock(responses: Vec<Vec<u8>>) -> String {
+    let listener = TcpListener::bind(("127.0.0.1", free_port().unwrap())).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for response in responses {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+            stream.write_all(&response).unwrap();
+        }
+    });
+    address
+}
+
+/// Like [`mock`], and answers the probe that precedes each download.
+fn mock_admin(downloads: &[Vec<u8>]) -> String {
+    let probe = response("200 OK", br#"{"read_only": false}"#);
+    mock(downloads.iter().flat_map(|download| [probe.clone(), download.clone()]).collect())
+}
+
+#[test]
+fn a_download_restores_only_an_empty_directory() {
+    let sandbox = Sandbox::new();
+    sandbox.save("snapshot.compression.method=gz");
+    let name = &sandbox.saved()[0];
+    sandbox.expect(&format!("restore --from backup/{name} --check"), 0, "1 sessions");
+    sandbox.expect("restore --from backup/typo --check", 1, name);
+    sandbox.expect("restore --from backup --check --to-zxid 2", 2, "only the state at zxid 0x3");
+    let restore = "restore --from backup --to new --if-empty --expire-sessions --bump-epoch 16";
+    sandbox.expect(restore, 0, "snapshot.1000000000");
+    let restored = snapshot::verify(&sandbox.path("new/version-2/snapshot.1000000000")).unwrap();
+    assert_eq!((restored.sessions, restored.problem), (0, None));
+    {
+        let (_server, client, _) = sandbox.start("new", "");
+        client.create("/newer", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    }
+    sandbox.expect(restore, 0, "skipped");
+    let (_server, client, _) = sandbox.start("new", "");
+    let (mut names, stat) = client.children("/", false).unwrap();
+    names.sort();
+    assert_eq!(names, ["kept", "newer", "zookeeper"]);
+    assert!(Zxid(stat.pzxid).epoch() >= 16);
+}
+
+#[test]
+fn a_bad_download_changes_nothing_and_the_next_server_is_tried() {
+    let sandbox = Sandbox::new();
+    let good = sandbox.save("");
+    let before = sandbox.saved();
+    let mut corrupt = good.clone();
+    corrupt[good.windows(4).position(|part| part == b"kept").unwrap()] ^= 1;
+    let announced = format!("200 OK\r\nContent-Length: {}", good.len());
+    let json = "200 OK\r\nContent-Type: application/json";
+    for (download, cause) in [
+        (response(&announced, &good[..good.len() - 1]), "truncated"),
+        (response("200 OK", &good[..good.len() / 2]), "corrupt"),
+        // Exactly the last section is missing, so all checksums are valid.
+        (response("200 OK", &good[..good.len() - 21]), "truncated"),
+        (response(&announced, &corrupt), "checksum"),
+        (response("200 OK", b""), "corrupt"),
+        (response(json, br#"{"error": "not serving"}"#), "not serving"),
+        (response("403 Forbidden", b""), "--auth-file"),
+    ] {
+        let server = mock_admin(&[download]);
+        sandbox.expect(&format!("backup --server {server} --to backup --retain 3"), 1, cause);
+        assert_eq!(sandbox.saved(), before);
+        assert_eq!(fs::read(sandbox.path("backup").join(&before[0])).unwrap(), good);
+        assert!(!sandbox.path("backup/oxkeeper.tmp.download").exists());
+    }
+    let whole = response(&announced, &good);
+    let servers = [
+        format!("127.0.0.1:{}", free_port().unwrap()),
+        mock(vec![response(json, br#"{"read_only": true}"#), whole.clone()]),
+        mock_admin(&[response(&announced, &corrupt)]),
+        mock_admin(&[response("429 Too Many Requests", b""), whole]),
+    ];
+    let line = format!("backup --server {} --to other", servers.join(","));
+    sandbox.expect(&line, 0, &format!("from {}", servers[3]));
+}
+
+#[test]
+fn a_fuzzy_snapshot_needs_consent() {
+    let sandbox = Sandbox::new();
+    let good = sandbox.save("");
+    let mut framing = decode_snapshot_framing(&good).unwrap();
+    framing.end.digest.as_mut().unwrap().digest += 1;
+    let (disk, directory) = (RealDisk::shared(), sandbox.0.path());
+    let mut writer = SnapshotWriter::create(&disk, directory, Zxid(3), Compression::None).unwrap();
+    writer.write_all(&good[framing.body]).unwrap();
+    let fuzzy = fs::read(sandbox.path(writer.finish(framing.end).unwrap().name)).unwrap();
+    for (flag, code) in [("", 1), ("--allow-fuzzy", 0)] {
+        let server = mock_admin(&[response("200 OK", &fuzzy)]);
+        sandbox.expect(&format!("backup --server {server} --to other {flag}"), code, "is fuzzy");
+    }
+    sandbox.expect("restore --from other --to new", 1, "--ignore-digests");
+    sandbox.expect("restore --from other --to new --ignore-digests", 0, "is a fuzzy snapshot");
+}
+
+#[test]
+fn retention_keeps_the_new_snapshot_higher_zxids_and_foreign_files() {
+    let sandbox = Sandbox::new();
+    let server = mock_admin(&[response("200 OK", &sandbox.save(""))]);
+    let name = |year, zxid| format!("snapshot-{year}0101T000000Z-0x{zxid}.snap");
+    let old = [name(2001, 9), name(2997, 1), name(2998, 1), name(2999, 2)];
+    let foreign = sandbox.path("backup/snapshot-mine-0x1.snap");
+    for file in old.iter().map(|name| sandbox.path("backup").join(name)).chain([foreign.clone()]) {
+        fs::write(file, "").unwrap();
+    }
+    sandbox.expect(&format!("backup --server {server} --to backup --retain 3"), 0, &old[0]);
+    let mut left = sandbox.saved();
+    assert!(left.remove(1).ends_with("-0x3.snap") && foreign.exists());
+    assert_eq!(left, [&*old[0], &old[2], &old[3]]);
+    sandbox.expect("restore --from backup --check", 1, "higher zxid");
+}
+
+#[test]
+fn credentials_come_from_a_file() {
+    let sandbox = Sandbox::new();
+    let digest = sandbox.command("digest backup:secret").output().unwrap().stdout;
+    let digest = String::from_utf8(digest).unwrap();
+    let options = format!(
+        "DigestAuthenticationProvider.superDigest={digest}oxkeeper.admin.snapshot.requireAuth=true"
+    );
+    let (_server, _client, admin) = sandbox.start("source", &options);
+    let backup = format!("backup --server {admin} --to backup");
+    sandbox.expect(&backup, 1, "HTTP 403");
+    for (text, code, part) in [
+        ("backup:wrong", 1, "HTTP 403"),
+        ("backup:secret\nother:line", 2, "USER:PASSWORD"),
+        ("\u{feff}backup:secret\r\n", 0, "Saved"),
+    ] {
+        fs::write(sandbox.path("credentials"), text).unwrap();
+        sandbox.expect(&format!("{backup} --auth-file credentials"), code, part);
+    }
+}
+
+#[test]
+fn wait_voters_waits_only_for_a_shrink_that_can_happen() {
+    let sandbox = Sandbox::new();
+    // Voters and wanted voters at each poll. 0 stands for no service, or no size file.
+    for (polls, timeout, code, part) in [
+        (&[(3, 3)][..], "1", 0, "has at most 3"),
+        (&[(5, 0)], "1", 0, "leave when they stop"),
+        (&[(0, 5)], "1", 0, "no server is reachable"),
+        (&[(5, 5), (0, 3), (3, 3)], "1m", 0, "has at most 3"),
+        (&[(5, 3)], "1", 1, "5 voters, size file: 3"),
+    ] {
+        let page = |(voters, wanted): &(u8, u8)| {
+            let text = format!("quorum_size {voters}.0\noxkeeper_wanted_voters {wanted}\n");
+            response("200 OK", text.as_bytes())
+        };
+        let server = mock(polls.iter().map(page).collect());
+        sandbox.expect(&format!("wait-voters --max 3 --timeout {timeout} {server}"), code, part);
+    }
+}
