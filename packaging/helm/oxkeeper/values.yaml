@@ -4,6 +4,17 @@
 # changed in one step while clients write. Change other numbers by one at a time.
 members: 3
 
+# Helm hooks that tell the servers a new size before Kubernetes stops any pod. With auto, they are used if
+# Helm itself applies the release and image.tag is empty or a version from 0.3.0 on. Set true for Argo CD
+# or a custom tag, and false if you use --no-hooks.
+sizeSignal:
+  enabled: auto
+  # How long an upgrade waits for the ensemble to shrink. Keep it below Helm's --timeout.
+  timeoutSeconds: 240
+
+# How long a pod must be ready before a rollout continues.
+minReadySeconds: 0
+
 # The name of the StatefulSet and of the Service for clients. The release's name if empty.
 fullnameOverride: ""
 
@@ -94,6 +105,39 @@ networkPolicy:
   enabled: true
   clients: []
   metrics: []
+
+# A CronJob that downloads and verifies a snapshot.
+backup:
+  enabled: false
+  # The PersistentVolumeClaim for the snapshots. Use one claim per release.
+  existingClaim: ""
+  # A Secret whose key backup-credentials is USER:PASSWORD. Required if clients authenticate.
+  # The servers make this user their super user.
+  existingSecret: ""
+  schedule: "0 * * * *"
+  # The number of snapshots to keep, at least 3.
+  retain: 24
+  # The time limit for each download.
+  timeoutSeconds: 600
+  # Defaults to the servers' resources, because verification loads the whole tree.
+  resources: {}
+  extraArgs: []
+  extraVolumeMounts: []
+
+# Restores a snapshot to an empty data volume, with members=1. A volume with data is never changed.
+restore:
+  # A file name on the claim, or `latest`.
+  snapshot: ""
+  # Defaults to backup.existingClaim.
+  existingClaim: ""
+  # Added to the snapshot's epoch, so that clients that have seen later zxids can connect.
+  bumpEpoch: 1000
+
+# Settings for the backup and hook pods. They inherit security, DNS and node selection fields from `pod`.
+jobs:
+  podLabels: {}
+  podAnnotations: {}
+  pod: {}
 
 # ServiceMonitor and alerts for the Prometheus operator, and the dashboard as a ConfigMap for Grafana's sidecar.
 monitoring: false

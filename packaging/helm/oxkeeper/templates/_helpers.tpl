@@ -20,6 +20,20 @@ app.kubernetes.io/name: oxkeeper
 app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- end }}
 
+{{- define "oxkeeper.tag" -}}
+{{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}
+{{- end }}
+
+{{- /* "true" or "false": whether the image is 0.3.0 or later. Empty if its tag is not a version. */ -}}
+{{- define "oxkeeper.isRecentImage" -}}
+{{- with regexFind "^v?(0|[1-9][0-9]*)\\.(0|[1-9][0-9]*)" (include "oxkeeper.tag" .) }}{{ semverCompare ">=0.3" . }}{{ end -}}
+{{- end }}
+
+{{- /* The DNS name of the headless Service. */ -}}
+{{- define "oxkeeper.domain" -}}
+{{ include "oxkeeper.name" . }}-members{{ with .Values.clusterDomain }}.{{ $.Release.Namespace }}.svc.{{ . }}{{ end }}
+{{- end }}
+
 {{- /* A string, number or boolean as text. Takes its name for messages, and the value. */ -}}
 {{- define "oxkeeper.text" -}}
 {{- $value := last . -}}
@@ -47,7 +61,7 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- toYaml $strings -}}
 {{- end }}
 
-{{- /* The fields `labels` and `annotations`. Takes `root`, and the object's own `labels` and `annotations`. */ -}}
+{{- /* The fields `labels` and `annotations`. Takes `root`, the object's own `labels` and `annotations`, and `job` for a Job's objects. */ -}}
 {{- define "oxkeeper.metadata" -}}
 {{- $labels := include "oxkeeper.strings" (list .root.Values.commonLabels .labels) | fromYaml -}}
 {{- range $key, $value := include "oxkeeper.selector" .root | fromYaml -}}
@@ -56,6 +70,8 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
   {{- end -}}
   {{- $_ := set $labels $key $value -}}
 {{- end -}}
+{{- /* Pods of Jobs must not match the selectors of the Services and the PodDisruptionBudget. */ -}}
+{{- with .job }}{{ $_ := set $labels "app.kubernetes.io/name" (print "oxkeeper-" .) }}{{ end -}}
 labels:
   {{- toYaml $labels | nindent 2 }}
 {{- with include "oxkeeper.strings" (list .root.Values.commonAnnotations .annotations) | fromYaml }}

@@ -37,3 +37,10 @@ without zones, it is this anti-affinity that keeps the members on different node
 {{- end -}}
 {{- toYaml $pod -}}
 {{- end }}
+
+{{- define "oxkeeper.dataMounts" -}}
+- { name: data, mountPath: /data{{ with .Values.storage.subPath }}, subPath: {{ quote . }}{{ end }} }
+{{- if (.Values.storage.log).enabled }}
+- { name: data-log, mountPath: /datalog }
+{{- end }}
+{{- end }}

@@ -3,8 +3,7 @@
 {{- /* A line for each member; each finds its own by the name of its pod. */ -}}
 {{- define "oxkeeper.servers" -}}
 {{- $name := include "oxkeeper.name" . -}}
-{{- $domain := printf "%s-members" $name -}}
-{{- with .Values.clusterDomain }}{{ $domain = printf "%s.%s.svc.%s" $domain $.Release.Namespace . }}{{ end -}}
+{{- $domain := include "oxkeeper.domain" . -}}
 {{- range $index := until (int .Values.members) }}
 server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if not (($.Values.tls).client).only }};2181{{ end }}
 {{- end }}
@@ -70,6 +69,14 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
     {{- $_ := set $options "sessionRequireClientSASLAuth" "false" -}}
   {{- end -}}
 {{- end -}}
+{{- if (.Values.backup).enabled -}}
+  {{- if .Values.backup.existingSecret }}{{ $_ := set $options "oxkeeper.admin.snapshot.requireAuth" "true" }}{{ end -}}
+  {{- /* The AdminServer uses the quorum certificate. Backups then use HTTPS, and probes stay on HTTP. */ -}}
+  {{- if ((.Values.tls).quorum).enabled }}{{ $_ := set $options "admin.portUnification" "true" }}{{ end -}}
+{{- end -}}
+{{- if eq (get $given "oxkeeper.autoReconfig" | default (get $options "oxkeeper.autoReconfig") | lower) "true" -}}
+  {{- if include "oxkeeper.wantsSizeSignal" . }}{{ $_ := set $options "oxkeeper.ensembleSizeFile" "/ensemble/size" }}{{ end -}}
+{{- end -}}
 {{- range $option, $text := $given }}{{ $_ := set $options $option $text }}{{ end -}}
 {{- toJson $options -}}
 {{- end }}
@@ -120,6 +127,9 @@ port: admin{{ if $isHttps }}, scheme: HTTPS{{ end }}
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- if and (.Values.backup).enabled (.Values.backup).existingSecret -}}
+  {{- $_ := set $secrets "auth-backup" .Values.backup.existingSecret -}}
+{{- end -}}
 {{- toJson $secrets -}}
 {{- end }}
 
@@ -151,6 +161,9 @@ port: admin{{ if $isHttps }}, scheme: HTTPS{{ end }}
     {{- $_ := set $variables "ZOO_QUORUM_LEARNER_USER" $learner -}}
     {{- $_ := set $variables "ZOO_QUORUM_LEARNER_PASSWORD_FILE" "/secrets/auth-quorum/quorum-learner-password" -}}
   {{- end -}}
+{{- end -}}
+{{- if and (.Values.backup).enabled (.Values.backup).existingSecret -}}
+  {{- $_ := set $variables "ZOO_SUPER_CREDENTIALS_FILE" "/secrets/auth-backup/backup-credentials" -}}
 {{- end -}}
 {{- range .Values.extraEnvVars -}}
   {{- with get (dict "ZOO_SERVERS" "members" "ZOO_CFG_EXTRA" "options") .name -}}

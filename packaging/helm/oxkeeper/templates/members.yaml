@@ -1,6 +1,7 @@
 {{- $name := include "oxkeeper.name" . }}
 {{- $options := include "oxkeeper.options" . | fromJson }}
 {{- $secrets := include "oxkeeper.secrets" . | fromJson }}
+{{- $hasSizeSignal := include "oxkeeper.hasSizeSignal" . }}
 {{- $claims := list (dict "name" "data" "size" .Values.storage.size "className" .Values.storage.className) }}
 {{- $log := .Values.storage.log | default dict }}
 {{- if $log.enabled }}
@@ -15,6 +16,9 @@ metadata:
 spec:
   serviceName: {{ $name }}-members
   replicas: {{ int .Values.members }}
+  {{- with int .Values.minReadySeconds }}
+  minReadySeconds: {{ . }}
+  {{- end }}
   # No member is ready before a majority runs, so none may wait for the one before it.
   podManagementPolicy: Parallel
   selector:
@@ -24,10 +28,14 @@ spec:
     metadata:
       {{- include "oxkeeper.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
-      {{- include "oxkeeper.pod" . | nindent 6 }}
+      {{- $pod := include "oxkeeper.pod" . | fromYaml }}
+      {{- if (.Values.restore).snapshot }}
+      {{- $_ := set $pod "initContainers" (append ($pod.initContainers | default list) (include "oxkeeper.restore" . | fromYaml)) }}
+      {{- end }}
+      {{- toYaml $pod | nindent 6 }}
       containers:
         - name: oxkeeper
-          image: "{{ .Values.image.repository }}:{{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}"
+          image: "{{ .Values.image.repository }}:{{ include "oxkeeper.tag" . }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- with .Values.extraEnvFrom }}
           envFrom:
@@ -82,11 +90,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: /data{{ with .Values.storage.subPath }}, subPath: {{ quote . }}{{ end }} }
-            {{- if $log.enabled }}
-            - { name: data-log, mountPath: /datalog }
-            {{- end }}
+            {{- include "oxkeeper.dataMounts" . | nindent 12 }}
             - { name: conf, mountPath: /conf }
+            {{- if $hasSizeSignal }}
+            - { name: ensemble-size, mountPath: /ensemble, readOnly: true }
+            {{- end }}
             {{- /* The kubelet renews the files of a Secret only if it is mounted as a whole. */}}
             {{- range $volume, $_ := $secrets }}
             - { name: {{ $volume }}, mountPath: /secrets/{{ $volume }}, readOnly: true }
@@ -104,6 +112,18 @@ spec:
         - { name: {{ $volume }}, secret: { secretName: {{ quote $secret }} } }
         {{- end }}
         {{- $taken := concat (list "conf" "data") (keys $secrets) (ternary (list "data-log") list (not (not $log.enabled))) }}
+        {{- if $hasSizeSignal }}
+        {{- $taken = append $taken "ensemble-size" }}
+        - { name: ensemble-size, configMap: { name: {{ $name }}-size, optional: true } }
+        {{- end }}
+        {{- if (.Values.restore).snapshot }}
+        {{- $taken = append $taken "restore" }}
+        {{- $claim := .Values.restore.existingClaim | default (.Values.backup).existingClaim }}
+        - name: restore
+          persistentVolumeClaim:
+            claimName: {{ required "restore.snapshot needs restore.existingClaim or backup.existingClaim" $claim | quote }}
+            readOnly: true
+        {{- end }}
         {{- range concat (.Values.extraVolumes | default list) ((.Values.pod).volumes | default list) }}
         {{- if has .name $taken }}{{ fail (printf "there is a volume %s already; give yours another name" .name) }}{{ end }}
         {{- $taken = append $taken .name }}

@@ -35,10 +35,19 @@ spec:
       {{- with (.Values.networkPolicy).metrics }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- if include "oxkeeper.hasSizeSignal" $ }}
+        {{- include "oxkeeper.jobPeer" (dict "root" $ "job" "resize") | nindent 8 }}
+        {{- end }}
       {{- end }}
     - ports:
         - port: quorum
         - port: election
       from:
         {{- toYaml (list $members) | nindent 8 }}
+    {{- if (.Values.backup).enabled }}
+    - ports:
+        - port: admin
+      from:
+        {{- include "oxkeeper.jobPeer" (dict "root" . "job" "backup") | nindent 8 }}
+    {{- end }}
 {{- end }}

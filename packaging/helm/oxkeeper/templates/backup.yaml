@@ -1,0 +1,98 @@
+{{- define "oxkeeper.backupPod" -}}
+{{- $backup := .Values.backup }}
+{{- $options := include "oxkeeper.options" . | fromJson }}
+{{- $on := dict }}
+{{- range $option, $text := $options }}{{ $_ := set $on $option (eq (lower $text) "true") }}{{ end }}
+{{- $needsCertificate := and (hasKey $options "secureClientPort") (eq (get $options "ssl.clientAuth" | default "need" | lower) "need") }}
+{{- $needsSasl := or ((.Values.auth).client).enabled (get $on "sessionRequireClientSASLAuth") (get $on "enforce.auth.enabled") }}
+{{- if and (or $needsSasl $needsCertificate) (not $backup.existingSecret) }}
+{{- fail "clients authenticate, so the backup must too: set backup.existingSecret to a Secret whose key backup-credentials is USER:PASSWORD" }}
+{{- end }}
+{{- if eq (get $options "admin.snapshot.enabled" | lower) "false" }}
+{{- fail "backup.enabled needs the snapshot command; remove options.admin.snapshot.enabled" }}
+{{- end }}
+{{- $isHttps := or (get $on "admin.forceHttps") (get $on "admin.portUnification") }}
+{{- $mountsTls := and $isHttps ((.Values.tls).quorum).enabled }}
+{{- $portAndPath := print (get $options "admin.serverPort" | default 8080) (get $options "admin.commandURL") }}
+containers:
+  - name: backup
+    {{- include "oxkeeper.tool" . | nindent 4 }}
+    args:
+      - backup
+      {{- range until (int .Values.members) }}
+      - --server=http{{ if $isHttps }}s{{ end }}://{{ include "oxkeeper.name" $ }}-{{ . }}.{{ include "oxkeeper.domain" $ }}:{{ $portAndPath }}
+      {{- end }}
+      - --to=/backup
+      - --retain={{ $backup.retain | default 24 | int }}
+      - --timeout={{ $backup.timeoutSeconds | default 600 | int }}s
+      {{- if $backup.existingSecret }}
+      - --auth-file=/secrets/auth-backup/backup-credentials
+      {{- end }}
+      {{- if $mountsTls }}
+      - -Dzookeeper.ssl.trustStore.location=/secrets/tls-quorum/ca.crt
+      {{- if get $on "admin.needClientAuth" }}
+      - -Dzookeeper.ssl.keyStore.location=/secrets/tls-quorum/tls.crt
+      - -Dzookeeper.ssl.keyStore.keyLocation=/secrets/tls-quorum/tls.key
+      {{- end }}
+      {{- end }}
+      {{- range $backup.extraArgs }}
+      - {{ quote . }}
+      {{- end }}
+    resources: {{ $backup.resources | default .Values.resources | toJson }}
+    volumeMounts:
+      - { name: backup, mountPath: /backup }
+      {{- if $backup.existingSecret }}
+      - { name: auth-backup, mountPath: /secrets/auth-backup, readOnly: true }
+      {{- end }}
+      {{- if $mountsTls }}
+      - { name: tls-quorum, mountPath: /secrets/tls-quorum, readOnly: true }
+      {{- end }}
+      {{- range $backup.extraVolumeMounts }}
+      - {{ toJson . }}
+      {{- end }}
+volumes:
+  - name: backup
+    persistentVolumeClaim:
+      claimName: {{ required "backup.enabled needs the name of a PersistentVolumeClaim in backup.existingClaim" $backup.existingClaim | quote }}
+  {{- with $backup.existingSecret }}
+  - name: auth-backup
+    secret:
+      secretName: {{ quote . }}
+      items: [{ key: backup-credentials, path: backup-credentials }]
+  {{- end }}
+  {{- if $mountsTls }}
+  - name: tls-quorum
+    secret:
+      secretName: {{ quote .Values.tls.quorum.existingSecret }}
+      {{- if not (get $on "admin.needClientAuth") }}
+      items: [{ key: ca.crt, path: ca.crt }]
+      {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if (.Values.backup).enabled }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- /* The name of a CronJob has at most 52 characters. */}}
+  {{- $name := include "oxkeeper.name" . }}
+  {{- if gt (len $name) 45 }}{{ $name = print (trunc 37 $name) (sha256sum $name | trunc 8) }}{{ end }}
+  name: {{ $name }}-backup
+  {{- include "oxkeeper.metadata" (dict "root" . "job" "backup") | nindent 2 }}
+spec:
+  schedule: {{ .Values.backup.schedule | default "0 * * * *" | quote }}
+  {{- /* During a restore the server has mounted the claim, and a trial must not rotate out any snapshot. */}}
+  {{- if (.Values.restore).snapshot }}
+  suspend: true
+  {{- end }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    metadata:
+      {{- include "oxkeeper.metadata" (dict "root" . "job" "backup") | nindent 6 }}
+    spec:
+      backoffLimit: 2
+      {{- /* A stuck Job would block all later ones. */}}
+      activeDeadlineSeconds: {{ mul (.Values.backup.timeoutSeconds | default 600) (int .Values.members) | add 300 }}
+      template:
+        {{- include "oxkeeper.jobPod" (dict "root" . "job" "backup" "spec" (include "oxkeeper.backupPod" . | fromYaml)) | nindent 8 }}
+{{- end }}
