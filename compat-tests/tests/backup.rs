@@ -1,4 +1,4 @@
-//! Runs the commands of docs/backup.md literally, on directories of the test: for one server with a
+//! Runs the commands of docs/operate/backup.md on test directories: for one server with a
 //! separate disk for its log, and for three members on their machines and on new ones.
 
 use std::collections::BTreeSet;
@@ -20,14 +20,11 @@ use oxkeeper_compat_tests::wire::request;
 
 /// Returns the commands of a section in order.
 fn commands(section: &str) -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("docs/backup.md")).expect("the page");
+    let page = fs::read_to_string(workspace().join("docs/operate/backup.md")).expect("the page");
     let begin =
         page.find(&format!("\n## {section}\n")).unwrap_or_else(|| panic!("{section} is gone")) + 4;
     let end = page[begin..].find("\n## ").map_or(page.len(), |length| begin + length);
-    let lines = page[begin..end]
-        .lines()
-        .filter(|line| line.starts_with("    "))
-        .map(|line| line.trim().to_owned());
+    let lines = page[begin..end].lines().map(|line| line.trim().to_owned());
     lines
         .filter(|line| {
             ["oxkeeper ", "systemctl ", "chown "].iter().any(|begin| line.starts_with(begin))
@@ -77,7 +74,7 @@ fn the_manual_restores_one_server() {
     let logs = directory.path.join("logs");
     let options = Options::usual().line("dataLogDir", &logs.display().to_string());
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path.join("server"));
-    let ship = commands("Back up")[0].clone() + " --once";
+    let ship = commands("Back up")[0].clone();
     let point = write(&server, "kept", 20);
     write(&server, "lost", 30);
     run_command(&ship, &server.configuration(), &backup, 0);
@@ -194,7 +191,7 @@ fn the_manual_restores_an_ensemble() {
     let point = write(&ensemble.members[0].server, "kept", 20);
     write(&ensemble.members[0].server, "lost", 20);
     for is_new in [false, true] {
-        let ship = commands("Back up")[0].clone() + " --once";
+        let ship = commands("Back up")[0].clone();
         run_command(&ship, &ensemble.members[1].server.configuration(), &backup, 0);
         for command in commands("Restore an ensemble") {
             match command.as_str() {
