@@ -1,11 +1,9 @@
-//! The program in a container without a shell. Under the names `docker-entrypoint.sh`,
-//! `zkServer.sh` and `zkCli.sh`, which are links to it, it does what these scripts of the official
-//! image do.
+//! Replaces the shell scripts of the official `zookeeper` image, since our image has no shell.
+//! `docker-entrypoint.sh`, `zkServer.sh` and `zkCli.sh` are symlinks to this binary.
 //!
-//! `variables` makes zoo.cfg and myid from the variables of the official image and of Bitnami's, if
-//! they are missing, and `protection` what TLS and logins need. If it is started as root, the
-//! server runs as user 1000, who gets the directories. `zookeeper-env.sh` and `java.env` beside
-//! zoo.cfg are read as far as they need no shell.
+//! The entrypoint generates a missing zoo.cfg, myid and JAAS file from environment variables. If it
+//! starts as root, it changes the owner of the data directories to user 1000 and runs the server as
+//! that user. `zookeeper-env.sh` and `java.env` may contain only assignments.
 
 mod client_tls;
 mod protection;
@@ -31,10 +29,10 @@ const USER: u32 = 1000;
 /// Returns the value of a variable, if it has one.
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// End of a variable that names a file with the value, as secrets are mounted.
+/// Suffix of a variable whose value is read from a file, such as a mounted Secret.
 const OF_FILE: &str = "_FILE";
 
-/// Returns a variable of this process, or what the file has that its sibling with `_FILE` names.
+/// Returns an environment variable, or the content of the file named by `<name>_FILE`.
 fn variable_or_file(name: &str) -> Option<String> {
     let of_process = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let Some(file) =
@@ -53,7 +51,7 @@ fn variable_or_file(name: &str) -> Option<String> {
     }
 }
 
-/// Runs the script that the program was called as. Returns `None` for other names.
+/// Runs the script that the binary was called as. Returns `None` for other names.
 pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
     let name = Path::new(program).file_name()?.to_str()?;
     let variable = variable_or_file;
@@ -72,8 +70,8 @@ pub fn run(program: &str, arguments: &[String]) -> Option<ExitCode> {
     })
 }
 
-/// In the image, gives `oxkeeper cli` and `oxkeeper preflight` the authentication options that
-/// `zkCli.sh` and `zkServer.sh` have there.
+/// Inside the image, adds the container's SASL and TLS settings to the arguments of `cli`,
+/// `preflight`, `status` and `4lw`.
 pub fn add_auth_options(arguments: &mut Vec<String>) {
     insert_auth_options(arguments, &variable_or_file);
 }
@@ -143,7 +141,7 @@ fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
 }
 
 /// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
-/// file in the data directory is written anew at each start.
+/// file in the data directory is written again at each start.
 fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Result<(), Failure> {
     let [usual, spare] = jaas_files(variable);
     let set = settings(zoo_cfg, variable)?;
@@ -151,7 +149,7 @@ fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Re
     {
         return Ok(());
     }
-    // Logins between members need lines in zoo.cfg. The server warns if they are missing.
+    // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
     let Some(jaas) =
         protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))?
     else {
@@ -216,8 +214,8 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread))
     {
         eprintln!(
-            "{} is not read here: options of zoo.cfg go into ZOO_CFG_EXTRA, the server's number \
-             into ZOO_MY_ID",
+            "Ignoring unsupported variable {}: set zoo.cfg options in ZOO_CFG_EXTRA, and the \
+             server id in ZOO_MY_ID",
             name.display()
         );
     }
@@ -226,8 +224,8 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     Err(Failure { exit_code: 127, message: format!("{}: {error}", arguments[0]) })
 }
 
-/// Gives a member its number if zoo.cfg has another dataDir than `ZOO_DATA_DIR`, and there is no
-/// `myid` in it. A directory that is missing is not made, since its volume may be missing.
+/// Copies `myid` if zoo.cfg has a dataDir other than `ZOO_DATA_DIR`. A missing dataDir is not
+/// created, since its volume may not be mounted.
 fn copy_my_id(id_file: &Path, zoo_cfg: &Path, is_given_away: bool) -> Result<(), Failure> {
     // The server reports what is wrong with its configuration.
     let outline = Outline::read(zoo_cfg).ok().filter(|outline| outline.is_member);
@@ -247,7 +245,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
     if let Some(directory) = file.parent() {
         fs::create_dir_all(directory).map_err(failed)?;
     }
-    // Passwords are the server's own business.
+    // Only the owner may read a file with passwords.
     let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) {
         0o600
     } else {
@@ -266,7 +264,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
     Ok(())
 }
 
-/// Gives a directory and its content to the server's user. Links are not followed.
+/// Recursively changes the owner to the server's user. Symlinks are not followed.
 fn give_away(directory: &Path) -> io::Result<()> {
     chown(directory, Some(USER), Some(USER))?;
     for entry in fs::read_dir(directory)? {
@@ -334,7 +332,7 @@ fn settings(zoo_cfg: &Path, variable: Variable<'_>) -> Result<BTreeMap<String, S
         };
         environment::read(&text, variable, &mut set).map_err(|error| {
             Failure::usage(format!(
-                "{}:{}: {error}, since this image has none",
+                "{}:{}: {error} (the entrypoint does not run a shell)",
                 file.display(),
                 error.line
             ))
@@ -359,8 +357,8 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
     options
 }
 
-/// Sends four-letter words over TLS from now on. Settings that `CLIENT_JVMFLAGS` lacks are taken
-/// from the server, since one authority usually signs both certificates.
+/// Enables TLS for four-letter commands. Settings missing from `CLIENT_JVMFLAGS` are taken from the
+/// server, since one CA usually signs both server and client certificates.
 fn ask_with_own_certificates(outline: &Outline) -> Result<(), Failure> {
     let mut own = Properties::default();
     client_tls::stores(outline).iter().for_each(|definition| own.define(definition));

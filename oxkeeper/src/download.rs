@@ -1,5 +1,6 @@
 //! `oxkeeper backup --server`: downloads a snapshot from the AdminServer of Oxkeeper or of
-//! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes verification.
+//! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes
+//! verification.
 
 use crate::http::{self, Response, Url};
 use crate::security;

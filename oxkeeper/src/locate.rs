@@ -1,5 +1,5 @@
-//! `oxkeeper locate`: tells scripts where a server has its directories and its port for clients, so
-//! that none of them parses zoo.cfg.
+//! `oxkeeper locate`: prints a server's directories and client port as shell assignments, so that
+//! scripts need not parse zoo.cfg.
 
 use oxkeeper_config::{Outline, PortSource};
 use oxkeeper_datadir::Failure;
@@ -15,18 +15,18 @@ pub fn outline(file: &Path) -> Result<Outline, Failure> {
     Outline::read(file).map_err(|error| Failure::usage(error.message))
 }
 
-/// Where `zkServer.sh status` asks.
+/// The address that `zkServer.sh status` queries.
 pub struct Destination {
     /// The name or address of the host.
     pub host: String,
-    /// The port for clients.
+    /// The client port.
     pub port: u16,
-    /// Whether the port takes TLS alone.
+    /// Whether the port requires TLS.
     pub is_secure: bool,
 }
 
 impl Destination {
-    /// Returns `None` if the configuration has no port for clients.
+    /// Returns `None` if the configuration has no client port.
     pub fn of(outline: &Outline) -> Option<Self> {
         let found = outline.client_port.as_ref()?;
         Some(Self {

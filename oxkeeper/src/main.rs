@@ -1,8 +1,8 @@
-//! The program `oxkeeper`. It only passes on its arguments:
+//! Entry point of the `oxkeeper` binary. It dispatches on its name and arguments:
 //!
 //! - `oxkeeper <subcommand> ...`: to the table in [`commands`].
 //! - `oxkeeper [-D...] [-cp ...] org.apache.zookeeper.<class> ...`: to [`java`], for scripts that
-//!   call this program in place of `java`.
+//!   call this binary in place of `java`.
 //! - `oxkeeper --preflight ...`: to [`dry_run`].
 //! - Under the name of a script of the container image: to [`container`].
 //! - Everything else, such as `oxkeeper zoo.cfg` or `oxkeeper 2181 /data`, starts a server.
@@ -53,15 +53,15 @@ fn main() -> ExitCode {
             Ok(argument) => arguments.push(argument),
             Err(odd) => {
                 eprintln!(
-                    "oxkeeper: the argument {} is not UTF-8: give the file another name",
+                    "oxkeeper: argument {} is not UTF-8; if it is a file, rename it",
                     odd.display()
                 );
                 return ExitCode::from(2);
             }
         }
     }
-    // The check of a reload takes the way of the start that it checks. The server sees the flag
-    // in the arguments of the process.
+    // Before a reload, the new binary is run with this flag and the original arguments. It must be
+    // dispatched like the real start; the server reads the flag from the process arguments.
     if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
         arguments.remove(0);
     }
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
     }
     if let Some(meant) = commands::meant(&arguments) {
         eprintln!(
-            "oxkeeper: {} is neither a command nor a file; is `oxkeeper {meant}` meant?",
+            "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {meant}`?",
             arguments[0]
         );
         return ExitCode::from(2);
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
     oxkeeper_server::main(arguments)
 }
 
-/// Returns the exit code of a tool.
+/// Prints a tool's error, if any, and returns its exit code.
 fn ended(result: Result<u8, Failure>) -> ExitCode {
     match result {
         Ok(code) => ExitCode::from(code),

@@ -1,5 +1,6 @@
-//! TLS and SASL of the subcommands that talk to servers: the properties of Java's client, from
-//! where its tools take them.
+//! TLS settings and credentials for subcommands that connect to servers. They use the properties of
+//! ZooKeeper's Java client, from `-D` arguments, JVM flag variables and a client configuration
+//! file.
 
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
@@ -7,22 +8,22 @@ use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::saved;
 use std::path::Path;
 
-/// What a server whose only port is secured asks for.
+/// The options needed for a secure client port, for error messages.
 pub const HINT: &str = "-Dzookeeper.client.secure=true with \
-                        -Dzookeeper.ssl.trustStore.location=FILE and, if it asks for a \
-                        certificate, -Dzookeeper.ssl.keyStore.location=FILE";
+                        -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
+                        -Dzookeeper.ssl.keyStore.location=FILE";
 
 /// Help for [`take`].
-pub const HELP: &str = "Servers with TLS or SASL: -Dzookeeper.client.secure=true, \
-                        -Dzookeeper.ssl.trustStore.location=FILE and the other properties of \
-                        ZooKeeper's client, as options, in CLIENT_JVMFLAGS, or in a file that \
-                        -client-configuration names.";
+pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
+                        -Dzookeeper.client.secure=true and \
+                        -Dzookeeper.ssl.trustStore.location=FILE. Pass them as arguments, in \
+                        CLIENT_JVMFLAGS, or with -client-configuration FILE.";
 
-/// Takes `-Dname=value` and `-client-configuration FILE` out of the arguments of a subcommand, and
-/// connects accordingly from now on.
+/// Removes `-Dname=value` and `-client-configuration FILE` from the arguments, and applies them to
+/// all later connections of this process.
 ///
 /// # Errors
-/// A file cannot be read, or something that is asked for cannot be honoured.
+/// A file is unreadable, or a setting is invalid or unsupported.
 pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failure> {
     let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
     let (mut rest, mut words) = (Vec::new(), arguments.iter());
@@ -51,7 +52,8 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
     Ok(rest)
 }
 
-/// Connects according to these properties from now on, but for logins: four-letter words need none.
+/// Applies these properties to all later connections, without SASL, which four-letter commands do
+/// not use.
 ///
 /// # Errors
 /// As [`take`].
@@ -116,12 +118,12 @@ fn set(properties: &Properties) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the configuration of a member with the ports at which the ensemble answers us: those for
-/// TLS if we connect so, or if there are no others. The latter are asked with the certificates of
-/// this member.
+/// Returns a member's configuration with the client ports that `preflight` should query. These are
+/// the secure ports if this process uses TLS. If there is no plaintext port, TLS is enabled with
+/// the member's own certificate.
 ///
 /// # Errors
-/// These cannot be used.
+/// The member's key store or trust store is unusable.
 pub fn as_reached(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
@@ -146,7 +148,7 @@ pub fn as_reached(
     if Security::of_process().has_tls() {
         ensemble.takes_clients = true;
         config.clients.client_port = secured.port();
-        // The ports on the lines of members are plain ones.
+        // The client ports in `server.N` lines are plaintext ports.
         ensemble.config.members.values_mut().for_each(|member| member.client = None);
     }
     Ok((config, ensemble))

@@ -1,5 +1,5 @@
-//! Sends four-letter words: `oxkeeper 4lw`, Java's FourLetterWordMain, and the questions of other
-//! subcommands.
+//! Client for four-letter commands, used by `oxkeeper 4lw`, `status`, `preflight` and the
+//! replacement for ZooKeeper's FourLetterWordMain. Also parses `host:port` arguments.
 
 use crate::security;
 use oxkeeper_datadir::Failure;
@@ -7,7 +7,7 @@ use oxkeeper_driver::{Properties, Security};
 use std::io::ErrorKind;
 use std::time::Duration;
 
-/// Java's limit.
+/// The timeout of ZooKeeper's FourLetterWordMain.
 pub const TIMEOUT_MS: u64 = 5000;
 
 /// Returns a server's name and port; the defaults are `localhost` and 2181.
@@ -17,7 +17,7 @@ pub fn address(text: &str) -> Result<(String, u16), Failure> {
 
 /// Like [`address`], with another default port.
 pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failure> {
-    let wrong = || Failure::usage(format!("{text} is no host:port"));
+    let wrong = || Failure::usage(format!("Invalid address {text}: expected host:port"));
     let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(wrong);
     if let Some(rest) = text.strip_prefix('[') {
         let (host, after) = rest.split_once(']').ok_or_else(wrong)?;
@@ -41,8 +41,8 @@ pub fn address_or(text: &str, default_port: u16) -> Result<(String, u16), Failur
     }
 }
 
-/// Sends a word and reads until the server closes the connection. It goes over TLS if the
-/// properties of this process say so.
+/// Sends a four-letter command and reads until the server closes the connection. Uses this
+/// process's TLS settings.
 ///
 /// # Errors
 /// The server does not answer in time. The message has the remedy.
@@ -52,19 +52,19 @@ pub fn ask(host: &str, port: u16, word: &str, timeout: Duration) -> Result<Strin
     let reason = match oxkeeper_driver::ask_host(&security, host, port, word, timeout) {
         // Java's TLS ports close plain connections without an answer.
         Ok(answer) if answer.is_empty() && !security.has_tls() => format!(
-            "{shown}: it closed the connection without an answer. Either it does not know the \
-             word {word}{}, or this is its secureClientPort, which needs {}",
+            "{shown}: connection closed without a response. Either the server does not know the \
+             command {word}{}, or this is its secureClientPort, which needs {}",
             if word == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" },
             security::HINT
         ),
         Ok(answer) => return Ok(answer),
         Err(error) => match error.kind() {
-            ErrorKind::NotFound => format!("{host}: no address is known for this name"),
+            ErrorKind::NotFound => format!("{host}: unknown host"),
             ErrorKind::ConnectionRefused => format!(
-                "{shown}: nothing listens there. Is the server running, and is this its \
-                 clientPort?"
+                "{shown}: connection refused. Check that the server is running, and that this is \
+                 its clientPort"
             ),
-            ErrorKind::TimedOut => format!("{shown}: no answer within {} ms", timeout.as_millis()),
+            ErrorKind::TimedOut => format!("{shown}: timed out after {} ms", timeout.as_millis()),
             _ => format!("{shown}: {error}"),
         },
     };
@@ -81,8 +81,8 @@ pub fn joined(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Runs Java's FourLetterWordMain: `<host> <port> <word> [secure]`. `flags` are those of the JVM,
-/// of which `-D` words count.
+/// Runs FourLetterWordMain: `<host> <port> <command> [secure]`. Of the JVM `flags`, only `-D`
+/// options are used.
 pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     let [host, port, word, rest @ ..] = arguments else {
         say!("Usage: FourLetterWordMain <host> <port> <cmd> <secure(optional)>");
@@ -101,7 +101,7 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
     properties.define(&format!("zookeeper.client.secure={secure}"));
     security::set_for_words(properties)?;
     let number =
-        port.parse::<u16>().map_err(|_| Failure::unexpected(format!("{port} is no port")))?;
+        port.parse::<u16>().map_err(|_| Failure::unexpected(format!("Invalid port: {port}")))?;
     let answer = ask(host, number, word, Duration::from_millis(TIMEOUT_MS))?;
     // Java ends each line, and then the answer, with a newline.
     let end = if answer.is_empty() || answer.ends_with('\n') { "" } else { "\n" };

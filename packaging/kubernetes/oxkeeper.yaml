@@ -1,6 +1,7 @@
 ---
 # Source: oxkeeper/templates/policies.yaml
-# Whoever reaches the ports 2888 and 3888 can join as a server. Probes and `kubectl port-forward` reach 8080 all the same.
+# Without quorum authentication, anyone who reaches ports 2888 and 3888 can join as a server.
+# This policy does not affect probes or `kubectl port-forward`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -30,7 +31,7 @@ spec:
 
 ---
 # Source: oxkeeper/templates/policies.yaml
-# Drains of nodes stop one member at a time.
+# Node drains evict one member at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -46,7 +47,7 @@ spec:
       app.kubernetes.io/instance: oxkeeper
 ---
 # Source: oxkeeper/templates/services.yaml
-# Names of the members. They look for each other before they are ready.
+# DNS names of the members, which must resolve before the pods are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -67,7 +68,7 @@ spec:
     - { name: metrics, port: 7000, targetPort: metrics }
 ---
 # Source: oxkeeper/templates/services.yaml
-# For clients: leads to the members that serve.
+# Routes clients to the ready members.
 apiVersion: v1
 kind: Service
 metadata:
@@ -94,7 +95,7 @@ metadata:
 spec:
   serviceName: oxkeeper-members
   replicas: 3
-  # No member is ready before a majority runs, so none may wait for the one before it.
+  # No pod is ready without a quorum, so the pods must start in parallel.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -169,7 +170,7 @@ spec:
             - { name: election, containerPort: 3888 }
             - { name: admin, containerPort: 8080 }
             - { name: metrics, containerPort: 7000 }
-          # Ten minutes to read a large tree.
+          # Allows ten minutes to load a large tree.
           startupProbe:
             httpGet: { path: /livez, port: admin }
             periodSeconds: 2
@@ -195,7 +196,7 @@ spec:
             - { name: data, mountPath: /data }
             - { name: conf, mountPath: /conf }
       volumes:
-        # zoo.cfg is written anew for each pod, so that a changed variable counts.
+        # zoo.cfg is regenerated for each pod, so that changed variables take effect.
         - { name: conf, emptyDir: {} }
   volumeClaimTemplates:
     - metadata:

@@ -103,7 +103,8 @@ impl Archive {
         Ok(Download { snapshot: SnapshotFile::load(&path)?, archive: self })
     }
 
-    /// Deletes old snapshots until `count` are left, and returns those that had to stay in addition.
+    /// Deletes old snapshots until `count` are left, and returns those that had to stay in
+    /// addition.
     ///
     /// `saved` always stays, even if the clock has gone back. So do snapshots with a higher zxid:
     /// an ensemble that has lost its data must not rotate out the backups that can restore it.

@@ -1,13 +1,11 @@
-//! Copies the files of a running server to another directory, continuously.
+//! Continuously copies a running server's snapshots and transaction logs to another directory.
 //!
-//! The target is a data directory, on which a server can start and which all tools can read. A
-//! snapshot counts only when its copy was read back. Records of logs are appended as they appear,
-//! and reported only when they are durable. The process may be killed at any time: the backup stays
-//! usable, and the next run continues it.
+//! The backup has the layout of a dataDir. A snapshot gets its name only after the copy is
+//! verified. Log records are appended as they appear, and reported once they are durable. If the
+//! process is killed, the backup stays usable and the next run resumes it.
 //!
-//! A backup follows one history (`backup-follows-one-history`). If the source abandons it, the
-//! backup keeps it in another directory: see [`earlier`]. [`crate::restore`] creates a state from a
-//! backup.
+//! A backup never mixes diverging histories (`backup-follows-one-history`). After a restore or a
+//! log truncation on the server, [`earlier`] moves the previous one to a subdirectory.
 
 use crate::purge::purge;
 use crate::{Calendar, Failure, OnBytes, earlier};
@@ -44,15 +42,15 @@ pub struct Backup {
     target: PathBuf,
     /// Logs in the target, by the zxid in their names.
     logs: BTreeMap<Zxid, Shipped>,
-    /// Verified snapshots in the target, with size and time of change.
+    /// Verified snapshots in the target, with size and mtime.
     snapshots: BTreeMap<String, (u64, SystemTime)>,
-    /// Damaged snapshots of the source, which were reported.
+    /// Corrupt snapshots of the source, which were reported.
     bad: BTreeMap<String, (u64, SystemTime)>,
     /// Whether the operator was told that the source has no log.
     has_warned_of_logs: bool,
     /// Whether the operator was told of the logs that the source has lost last.
     has_warned_of_loss: bool,
-    /// Whether the operator was told that the notes on sessions cannot be copied.
+    /// Whether the operator was told that the session notes cannot be copied.
     has_warned_of_notes: bool,
     lock: oxkeeper_store::disk::Lock,
 }
@@ -66,9 +64,9 @@ struct Shipped {
     last_zxid: Option<Zxid>,
     /// Whether the log was compared with the source since the backup was opened.
     is_compared: bool,
-    /// Set to the source's time of change if the log is complete, since there is a later one.
+    /// Set to the source's mtime if the log is complete, since there is a later one.
     finished: Option<SystemTime>,
-    /// Damage that was reported.
+    /// Corruption that was reported.
     complaint: Option<String>,
 }
 
@@ -89,7 +87,7 @@ impl Backup {
     /// Opens and locks a target, which may be empty or contain an earlier backup of this source.
     ///
     /// # Errors
-    /// The source is no data directory, or has its logs elsewhere. The target is the source, in
+    /// The source is not a data directory, or has its logs elsewhere. The target is the source, in
     /// use, or cannot be written.
     pub fn open(source: Directories, target: &Path) -> Result<Self, Failure> {
         let disk = RealDisk::shared();
@@ -97,7 +95,7 @@ impl Backup {
         for directory in [source.snapshots(), source.logs()] {
             if !directory.is_dir() {
                 return Err(Failure::unexpected(format!(
-                    "{} is no data directory: there is no version-2 in it. Name the dataDir of \
+                    "{} is not a data directory: it has no version-2. Use the dataDir from \
                      zoo.cfg.",
                     directory.parent().unwrap_or(&directory).display()
                 )));
@@ -113,7 +111,7 @@ impl Backup {
         let same =
             |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
         if same(source.snapshots()) || same(source.logs()) {
-            return Err(Failure::usage("the target of a backup cannot be its source"));
+            return Err(Failure::usage("The backup directory must differ from the source"));
         }
         let Some(lock) = disk.lock(&target.join(names::LOCK)).map_err(made)? else {
             return Err(Failure::unexpected(format!(
@@ -193,10 +191,10 @@ impl Backup {
         self.check_source(&mut pass)?;
         loop {
             let damaged = self.bad.len();
-            // Logs come first, since a snapshot is useful only with the log behind it.
+            // Logs come first, since a snapshot is useful only with the log after it.
             self.ship_logs(retain, &mut pass, progress)?;
             self.ship_snapshots(retain, &mut pass, progress)?;
-            // An older snapshot replaces each damaged one, and needs its logs, too.
+            // An older snapshot replaces each corrupt one, and needs its logs, too.
             if retain.is_none() || self.bad.len() == damaged {
                 break;
             }
@@ -245,22 +243,22 @@ impl Backup {
             && !std::mem::replace(&mut self.has_warned_of_logs, true)
         {
             pass.notes.push(format!(
-                "{} has no transaction log yet. If the server has its dataLogDir elsewhere, name \
-                 its zoo.cfg with --config, or that directory with --log-dir",
+                "{} has no transaction log yet. If the server has a separate dataLogDir, pass it \
+                 with --log-dir, or use --config",
                 self.source.logs().display()
             ));
         }
         Ok(())
     }
 
-    /// Copies the notes on sessions. No restore needs them, so a failure does not end the backup.
+    /// Copies the session notes. No restore needs them, so a failure does not end the backup.
     fn ship_notes(&mut self, pass: &mut Pass) {
         if let Err(error) = session_notes::mirror(&self.disk, &self.source.logs(), &self.target)
             && !std::mem::replace(&mut self.has_warned_of_notes, true)
         {
             pass.notes.push(format!(
-                "{} was not shipped: {error}. `oxkeeper history` will lack the addresses of \
-                 sessions in this backup",
+                "Cannot copy {}: {error}. `oxkeeper history` will not show client addresses for \
+                 this backup",
                 self.source.logs().join(names::SESSIONS).display()
             ));
         }
@@ -301,7 +299,7 @@ impl Backup {
             }
             History::Absent(_) if !std::mem::replace(&mut self.has_warned_of_loss, true) => {
                 pass.notes.push(format!(
-                    "{} has lost transaction logs. The backup keeps what it has copied of them",
+                    "{} has lost transaction logs. The backup keeps its copies",
                     directory.display()
                 ));
             }
@@ -326,7 +324,7 @@ impl Backup {
         let Some((oldest, _)) = snapshots.last().filter(|_| snapshots.len() == retain) else {
             return Ok(None);
         };
-        // The last log that begins at or before the snapshot may contain transactions behind it.
+        // The last log that begins at or before the snapshot may contain transactions after it.
         let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
         // The logs in the target must continue without a gap, however long the backup was stopped.
         Ok(needed
@@ -407,7 +405,7 @@ impl Backup {
             && shipped.complaint.as_ref() != Some(&reason)
         {
             pass.notes.push(format!(
-                "{} is damaged behind offset {}: {reason}",
+                "{} is corrupt after offset {}: {reason}",
                 path.display(),
                 shipped.end
             ));
@@ -571,10 +569,10 @@ impl Backup {
         let last =
             other_logs.iter().map(|(_, last)| *last).max().max(of_snapshots).unwrap_or(Zxid::ZERO);
         let since =
-            common.map_or("from its beginning".to_owned(), |common| format!("since zxid {common}"));
+            common.map_or("from the start".to_owned(), |common| format!("since zxid {common}"));
         pass.notes.push(format!(
-            "the source has another history {since}: it was restored, or a new leader has cut its \
-             log. What it had up to zxid {last} is kept in {}",
+            "The server's history differs from the backup {since}: it was restored, or a new \
+             leader truncated its log. The previous history, up to zxid {last}, is kept in {}",
             directory.display()
         ));
         for (zxid, _) in other_logs {
@@ -640,8 +638,7 @@ impl Backup {
                 if state.1.elapsed().is_ok_and(|age| age < SETTLED_AFTER) {
                     continue;
                 }
-                pass.notes
-                    .push(format!("{} is damaged and was not shipped: {error}", path.display()));
+                pass.notes.push(format!("Skipping corrupt snapshot {}: {error}", path.display()));
                 self.bad.insert(name, state);
                 continue;
             }
@@ -661,7 +658,7 @@ impl Backup {
 enum History {
     /// It continues the backup's.
     Same,
-    /// It differs behind this transaction, or has none in common with the backup.
+    /// It differs after this transaction, or has none in common with the backup.
     Fork(Option<Zxid>),
     /// It lacks the logs after this transaction, which no purge explains. This is a fork, unless
     /// they were lost.
@@ -676,7 +673,7 @@ enum Common {
     Purged,
 }
 
-/// Copies a file with its time of change. Returns false if the server has just purged it.
+/// Copies a file with its mtime. Returns false if the server has just purged it.
 fn copy_snapshot(
     from: &Path,
     to: &Path,
@@ -714,8 +711,8 @@ fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failu
     let unread = |error: io::Error| Failure::of_file(&source.logs(), &error);
     if let Some(record) = log_directory.unnamed().map_err(unread)? {
         return Err(Failure::usage(format!(
-            "{} has no transaction log: the server has dataLogDir={}. Name its zoo.cfg with \
-             --config, or that directory with --log-dir",
+            "{} has no transaction log: the server has dataLogDir={}. Pass that directory with \
+             --log-dir, or use --config",
             source.snapshots().display(),
             record.directories.log.display()
         )));
@@ -724,8 +721,8 @@ fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failu
         None => Ok(()),
         Some(old @ Mismatch::Old { .. }) => Err(Failure::unexpected(old.for_start().to_string())),
         Some(missing) => Err(Failure::usage(format!(
-            "{missing} Is the disk of dataLogDir mounted? Name the server's zoo.cfg with --config, \
-             or its dataLogDir with --log-dir"
+            "{missing} Check that the dataLogDir volume is mounted. Pass that directory with \
+             --log-dir, or use --config"
         ))),
     }
 }
@@ -759,8 +756,8 @@ fn gaps(disk: &DiskRef, source: &Directories) -> Result<Vec<Gap>, Failure> {
 
 fn has_no_logs(source: &Directories) -> String {
     format!(
-        "{} has snapshots and no transaction log: the server has a dataLogDir. Name its zoo.cfg \
-         with --config, or that directory with --log-dir",
+        "{} has snapshots and no transaction log, so the server has a dataLogDir. Pass that \
+         directory with --log-dir, or use --config",
         source.snapshots().display()
     )
 }
@@ -820,7 +817,7 @@ impl Tail<'_> {
     }
 
     /// Verifies the checksum of the next record, which begins with `head`, without holding it. A
-    /// damaged length could otherwise ask for as much memory as the log is long.
+    /// corrupt length could otherwise ask for as much memory as the log is long.
     fn is_whole(&self, head: &[u8], bytes: usize) -> io::Result<bool> {
         let stored = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
         let (at, mut log) = (self.at as usize, LogWindow::of(self.file.clone())?);
@@ -829,7 +826,7 @@ impl Tail<'_> {
     }
 }
 
-/// Returns size and time of change, which identify a snapshot. `None` if the file does not exist.
+/// Returns size and mtime, which identify a snapshot. `None` if the file does not exist.
 fn state_of(path: &Path) -> Option<(u64, SystemTime)> {
     let metadata = fs::metadata(path).ok()?;
     Some((metadata.len(), metadata.modified().ok()?))
@@ -875,7 +872,7 @@ mod tests {
         }
     }
 
-    /// Writes a data directory with a snapshot at each zxid, and behind each a log with one
+    /// Writes a data directory with a snapshot at each zxid, and after each a log with one
     /// transaction.
     fn write_history(directory: &Path, zxids: impl Iterator<Item = i64>) {
         let directory = directory.join(names::VERSION_DIRECTORY);
@@ -925,7 +922,7 @@ mod tests {
         let first = backup.pass(Some(3)).unwrap();
         assert_eq!(first.snapshots, ["snapshot.50", "snapshot.40", "snapshot.30"]);
         backup.retain(3, &NoCalendar).unwrap();
-        // The log that begins before the oldest snapshot may continue behind it.
+        // The log that begins before the oldest snapshot may continue after it.
         let kept =
             ["log.21", "log.31", "log.41", "log.51", "snapshot.30", "snapshot.40", "snapshot.50"];
         assert_eq!(history(&target), kept);

@@ -182,7 +182,7 @@ pub fn compare(
         out.flush()?;
         let mut answer = String::new();
         if input.read_line(&mut answer)? == 0 {
-            return Err(Failure::unexpected("no answer: standard input has ended"));
+            return Err(Failure::unexpected("No answer: standard input is closed"));
         }
         let answer = answer.trim_end_matches(['\n', '\r']);
         writeln!(out, "{threshold}")?;

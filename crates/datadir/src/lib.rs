@@ -1,7 +1,7 @@
 //! Tools for the files of a server: they show, check, repair, compare, back up and restore
 //! transaction logs and snapshots.
 //!
-//! Tools that Java has, too, print the same output and return the same exit codes. The program
+//! Tools that Java has, too, print the same output and return the same exit codes. The binary
 //! `oxkeeper` parses the options and supplies the time zone ([`Calendar`]).
 
 #![forbid(unsafe_code)]
@@ -63,7 +63,7 @@ impl From<io::Error> for Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Self { exit_code: 0, message: String::new() };
         }
-        Self::unexpected(format!("the output cannot be written: {}", system_text(&error)))
+        Self::unexpected(format!("Cannot write the output: {}", system_text(&error)))
     }
 }
 

@@ -43,13 +43,15 @@ pub fn purge(
                 good += 1;
                 oldest_kept = Some(*zxid);
             }
-            Err(error) => {
-                writeln!(err, "{}: {error}: does not count", snapshots.join(name).display())?
-            }
+            Err(error) => writeln!(
+                err,
+                "Invalid snapshot {} does not count as retained: {error}",
+                snapshots.join(name).display()
+            )?,
         }
     }
     let Some(oldest_kept) = oldest_kept else { return Ok(()) };
-    // Snapshots go first, so that none is ever left without the log behind it. (Java deletes logs
+    // Snapshots go first, so that none is ever left without the log after it. (Java deletes logs
     // first.)
     let mut doomed: Vec<PathBuf> = found
         .iter()
@@ -57,7 +59,7 @@ pub fn purge(
         .map(|(_, name)| snapshots.join(name))
         .collect();
     let found = list(&disk, &logs, names::log_zxid)?;
-    // The last log that begins at or before the snapshot may contain transactions behind it.
+    // The last log that begins at or before the snapshot may contain transactions after it.
     let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
     doomed.extend(
         found

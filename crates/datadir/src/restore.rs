@@ -1,5 +1,6 @@
-//! Restores a state from a backup or data directory: the newest one, or that at a zxid or time. It
-//! is checked, and written as a snapshot on which a server can start, Java's too.
+//! Rebuilds the tree from a backup or data directory, optionally at a zxid or time: loads the
+//! newest suitable snapshot, replays the logs and checks the digests. The result is written as one
+//! snapshot, on which Oxkeeper or ZooKeeper can start.
 
 mod snapshot_file;
 
@@ -95,7 +96,7 @@ struct Log {
 /// Restores a state.
 ///
 /// # Errors
-/// The backup does not contain the state, or is damaged. The last digest does not match, and
+/// The backup does not contain the state, or is corrupt. The last digest does not match, and
 /// `ignore_digests` is not set. It is a dataDir, and the logs are not those that belong to it.
 pub fn build(
     from: &Directories,
@@ -126,7 +127,7 @@ pub fn build_with_progress(
     let logs = list(&disk, &from.logs(), names::is_plain_log, names::log_zxid)?;
     if snapshots.is_empty() {
         return Err(Failure::unexpected(format!(
-            "there is no snapshot in {}",
+            "No snapshot found in {}",
             from.snapshots().display()
         )));
     }
@@ -139,7 +140,7 @@ pub fn build_with_progress(
             let found = find_time(&disk, from, (&snapshots, &logs), time_ms, calendar)?;
             if found.is_before_log && !earlier.is_empty() {
                 let reason = format!(
-                    "{} is before the first transaction of this history",
+                    "{} is before the first transaction in this backup",
                     calendar.date(time_ms)
                 );
                 return Err(Failure::unexpected(with_notes(
@@ -149,7 +150,7 @@ pub fn build_with_progress(
             }
             if found.is_before_log && found.zxid == Some(Zxid::ZERO) {
                 let reason = format!(
-                    "nothing was written before {}; --to-zxid 0 makes an empty database",
+                    "No transaction exists before {}; use --to-zxid 0 to restore an empty database",
                     calendar.date(time_ms)
                 );
                 return Err(Failure::unexpected(with_notes(&reason, &found.notes)));
@@ -160,7 +161,7 @@ pub fn build_with_progress(
     };
     if logs.is_empty() && snapshots.len() > 1 && from.data == from.log {
         notes.push(format!(
-            "there is no transaction log in {}: if it has a dataLogDir, name that with \
+            "No transaction log found in {}: if it has a separate dataLogDir, pass that with \
              --from-log-dir",
             from.logs().display()
         ));
@@ -197,9 +198,9 @@ pub fn build_with_progress(
     let first = snapshots[0].zxid;
     let reason = match wanted {
         Some(wanted) => format!(
-            "no usable snapshot is at or below zxid {wanted}; the oldest one is of zxid {first}"
+            "No usable snapshot at or before zxid {wanted}; the oldest snapshot has zxid {first}"
         ),
-        None => "no snapshot can be used".to_owned(),
+        None => "No usable snapshot found".to_owned(),
     };
     Err(fail(&reason, notes))
 }
@@ -222,16 +223,16 @@ fn check_source(
     let advice = match mismatch {
         Mismatch::Old { .. } => "Choose the state with --to-zxid",
         Mismatch::Missing { .. } | Mismatch::Empty { .. } => {
-            "Is the disk of dataLogDir mounted? Name that directory with --from-log-dir"
+            "Check that the dataLogDir volume is mounted, and pass it with --from-log-dir"
         }
     };
     Err(Failure::unexpected(format!(
-        "{mismatch} {advice}; --to-zxid {} takes the newest snapshot without logs",
+        "{mismatch} {advice}; --to-zxid {} restores the newest snapshot without logs",
         newest.zxid
     )))
 }
 
-/// Restores a state from one snapshot and the logs behind it.
+/// Restores a state from one snapshot and the logs after it.
 fn restore_from(
     disk: &DiskRef,
     from: &Directories,
@@ -243,11 +244,7 @@ fn restore_from(
 ) -> Result<Attempt, Failure> {
     let path = from.snapshots().join(&file.name);
     let fuzzy = |exact: Zxid| {
-        format!(
-            "{} was taken while transactions went on and holds some up to {exact}: an older one \
-             is taken",
-            file.name
-        )
+        format!("Skipping fuzzy snapshot {}: it contains changes up to zxid {exact}", file.name)
     };
     let snapshot = match load_on(disk, &path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
@@ -255,7 +252,7 @@ fn restore_from(
     };
     progress(fs::metadata(&path).map_or(0, |metadata| metadata.len()));
     if let Err(reason) = &snapshot.end {
-        return Ok(Attempt::TryOlder(format!("{} is damaged: {reason}", path.display())));
+        return Ok(Attempt::TryOlder(format!("{} is corrupt: {reason}", path.display())));
     }
     let (base, exact) = (file.zxid, exact_from(disk, &path, &snapshot)?);
     if wanted.is_some_and(|wanted| exact > wanted) {
@@ -294,15 +291,16 @@ fn restore_from(
     }
     if let Some(wanted) = wanted.filter(|wanted| *wanted != restored.zxid) {
         let reason =
-            format!("zxid {wanted} is not there: the last one at or below it is {}", restored.zxid);
+            format!("zxid {wanted} not found: the closest earlier zxid is {}", restored.zxid);
         return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
     }
     if let Some((zxid, announced, actual)) = mismatch {
-        let reason =
-            format!("the digest at zxid {zxid} should be {announced:#x} and is {actual:#x}");
+        let reason = format!(
+            "Digest mismatch at zxid {zxid}: expected {announced:#x}, computed {actual:#x}"
+        );
         if !ignore_digests {
-            let remedy = "Restore to an earlier zxid; or use --ignore-digests if it was written \
-                          by a Java server and all else is well";
+            let remedy = "Restore to an earlier zxid, or use --ignore-digests if ZooKeeper wrote \
+                          these files and you trust the data";
             return Err(Failure::unexpected(with_notes(
                 &format!("{reason}. {remedy}"),
                 &restored.notes,
@@ -347,7 +345,7 @@ fn replay(
             }
             if !follows(restored.zxid, record.zxid) {
                 wrong = Some(format!(
-                    "there is nothing between zxid {} and {} ({})",
+                    "Transactions are missing between zxid {} and {} ({})",
                     restored.zxid, record.zxid, log.name
                 ));
                 return;
@@ -356,7 +354,7 @@ fn replay(
                 Ok(logged) => logged,
                 Err(error) => {
                     wrong = Some(format!(
-                        "the transaction {} in {} cannot be read: {error}",
+                        "Cannot decode transaction {} in {}: {error}",
                         record.zxid, log.name
                     ));
                     return;
@@ -380,8 +378,7 @@ fn replay(
             progress(record.payload.len() as u64);
         })?;
         if let Some(wrong) = wrong {
-            let reason =
-                format!("{wrong}. What can be restored from here ends with zxid {}", restored.zxid);
+            let reason = format!("{wrong}. The last restorable zxid is {}", restored.zxid);
             return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
         }
         if is_done {
@@ -391,7 +388,7 @@ fn replay(
         match scanned.end {
             LogEnd::Damaged(reason) if !is_followed => {
                 let reason = format!(
-                    "{} is damaged: {reason}. What can be restored from here ends with zxid {}",
+                    "{} is corrupt: {reason}. The last restorable zxid is {}",
                     log.name, restored.zxid
                 );
                 // The state may be complete all the same.
@@ -400,10 +397,9 @@ fn replay(
                 }
             }
             LogEnd::Torn { .. } if index + 1 == logs.len() => {
-                restored.notes.push(format!(
-                    "{} ends with an interrupted write, which does not count",
-                    log.name
-                ));
+                restored
+                    .notes
+                    .push(format!("{} ends with an interrupted write, which is ignored", log.name));
             }
             _ => {}
         }
@@ -422,8 +418,8 @@ impl Earlier {
     fn advice(&self, calendar: &dyn Calendar) -> String {
         let (last, at) = (self.last, calendar.date(self.time_ms));
         format!(
-            "{} holds the history that was given up, to zxid {last} of {at}: name it with --from \
-             for a state of that",
+            "{} holds the history from before a restore or log truncation, up to zxid {last} of \
+             {at}: pass it with --from to restore that",
             self.directory.display()
         )
     }
@@ -453,7 +449,7 @@ struct AtTime {
     notes: Vec<String>,
 }
 
-/// Number of wrong clocks to report.
+/// The maximum number of clock jumps to report.
 const MOST_STEPS_REPORTED: usize = 5;
 
 /// Finds the last transaction up to a time. If a clock was wrong, times go back, and other
@@ -492,12 +488,12 @@ fn find_time(
         let at = calendar.date(first_time);
         let Some(before) = before else {
             return Err(Failure::unexpected(format!(
-                "the first transaction that is there, {first}, was made at {at}, which is later"
+                "The requested time is before the oldest available transaction, {first} of {at}"
             )));
         };
         let note = format!(
-            "the first transaction that is there, {first}, was made at {at}: this is the state \
-             before it, of {}",
+            "The oldest available transaction is {first} of {at}; restoring the state before it \
+             from {}",
             before.name
         );
         return Ok(AtTime { zxid: Some(before.zxid), is_before_log: true, notes: vec![note] });
@@ -507,15 +503,16 @@ fn find_time(
     let mut notes: Vec<String> = steps
         .map(|(zxid, time)| {
             format!(
-                "a clock was wrong: zxid {zxid} is followed by one of {}, and that by earlier ones",
+                "Clock jump: the transaction after zxid {zxid} is dated {}, but later ones have \
+                 earlier times",
                 calendar.date(*time)
             )
         })
         .collect();
     if !notes.is_empty() {
         notes.push(format!(
-            "the last one of that time, {last}, is taken; name another one with --to-zxid if it \
-             is meant"
+            "Using {last}, the last transaction up to the requested time; select another with \
+             --to-zxid"
         ));
     }
     Ok(AtTime { zxid: (Some(last) != end).then_some(last), is_before_log: false, notes })
@@ -608,8 +605,8 @@ pub fn write(
             |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
         if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !may_hold.state) {
             return Err(Failure::unexpected(format!(
-                "{} holds a state already ({}): use --move-aside, which keeps it there under \
-                 other names, or restore to another directory",
+                "{} already contains data ({}): use --move-aside to rename the existing files, or \
+                 restore to another directory",
                 directory.display(),
                 entry.name
             )));
@@ -618,7 +615,7 @@ pub fn write(
             entries.iter().find(|entry| entry.name.ends_with("Epoch") && !may_hold.epochs)
         {
             return Err(Failure::unexpected(format!(
-                "{} holds a state already ({}) of a member of an ensemble: use --member, or \
+                "{} already contains an ensemble member's epoch file ({}): use --member, or \
                  restore to another directory",
                 directory.display(),
                 entry.name
@@ -668,9 +665,9 @@ fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::usage(format!(
-        "the server of {} has dataLogDir={}, whose logs would undo the restore. Name its zoo.cfg \
-         with --config, or that directory with --log-dir. If it is no longer used, move its \
-         version-2 aside",
+        "{} belongs to a server with dataLogDir={}, whose logs would undo the restore. Pass that \
+         directory with --log-dir, or use --config. If it is no longer used, move its version-2 \
+         aside",
         to.data.display(),
         recorded.log.display()
     )))
@@ -705,7 +702,7 @@ fn write_snapshot(
     match verdict.problem {
         None if verdict.nodes + 1 == restored.tree.node_count() => Ok(path),
         problem => Err(Failure::unexpected(format!(
-            "{} does not read back as it was written: {}",
+            "Verification of the restored snapshot {} failed: {}",
             path.display(),
             problem.unwrap_or_else(|| "the number of nodes differs".to_owned())
         ))),

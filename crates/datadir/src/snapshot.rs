@@ -18,15 +18,15 @@ pub struct Snapshot {
     pub sessions: Vec<(SessionId, i32)>,
     /// zxid in the name of the file.
     pub name_zxid: Option<Zxid>,
-    /// The sections behind the nodes, or why they are invalid.
+    /// The sections after the nodes, or why they are invalid.
     pub end: Result<SnapshotEnd, String>,
 }
 
-/// Loads a snapshot, which may be compressed. Damage behind the nodes is reported in
+/// Loads a snapshot, which may be compressed. Corruption after the nodes is reported in
 /// [`Snapshot::end`] only, since Java's tools ignore it.
 ///
 /// # Errors
-/// The file cannot be read, or is no snapshot.
+/// The file cannot be read, or is not a snapshot.
 pub fn load(path: &Path) -> Result<Snapshot, Failure> {
     load_on(&RealDisk::shared(), path, TreeOptions::default())
 }
@@ -44,7 +44,7 @@ pub(crate) fn load_on(
     };
     if path.is_dir() {
         return Err(Failure::unexpected(format!(
-            "{} is a directory; name one of the snapshot files in it",
+            "{} is a directory; specify a snapshot file",
             path.display()
         )));
     }
@@ -103,7 +103,7 @@ pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> 
             skip(&mut reader, i64::from(length))?;
             let length = int(&mut reader)?;
             skip(&mut reader, i64::from(length))?;
-            // The id of the ACL. The Stat behind it has two zxids, two times, three versions, the
+            // The id of the ACL. The Stat after it has two zxids, two times, three versions, the
             // owner and a third zxid.
             skip(&mut reader, 8)?;
             latest = latest.max(long(&mut reader)?).max(long(&mut reader)?);
@@ -132,10 +132,7 @@ fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
     while left > 0 {
         let ready = reader.fill_buf()?.len().min(left);
         if ready == 0 {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the snapshot ends too early",
-            ));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated"));
         }
         reader.consume(ready);
         left -= ready;
@@ -177,7 +174,7 @@ pub struct Verdict {
     /// Digest in the file.
     pub digest: Option<SnapshotDigest>,
     /// zxid up to which the log must be replayed before the state is exact. Java writes snapshots
-    /// while transactions go on, so they may contain changes behind the zxid in their name.
+    /// while transactions continue, so they may contain changes after the zxid in their name.
     pub exact_from: Zxid,
     /// Something unusual that does no harm.
     pub note: Option<String>,
@@ -188,7 +185,7 @@ pub struct Verdict {
 /// Checks a snapshot: header, nodes, checksums and digest.
 ///
 /// # Errors
-/// The file cannot be read. A file that is no snapshot has a verdict.
+/// The file cannot be read. A file that is not a snapshot has a verdict.
 pub fn verify(path: &Path) -> Result<Verdict, Failure> {
     let disk = RealDisk::shared();
     if let Err(error) = std::fs::File::open(path) {
@@ -218,7 +215,11 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         problem: snapshot.end.as_ref().err().cloned(),
     };
     let Some(zxid) = verdict.zxid else {
-        verdict.note = Some("its name says no zxid: a server would not read it".to_owned());
+        verdict.note = Some(
+            "digest not verified: the name is not snapshot.<zxid>, so a server would ignore this \
+             file. Use `oxkeeper restore --check --from FILE`"
+                .to_owned(),
+        );
         return Ok(verdict);
     };
     // A server that has applied no transaction writes a digest of zeros.
@@ -232,19 +233,19 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
             // Java updates the last zxid before the digest, and has no digest after loading a fuzzy
             // snapshot until the log is replayed.
             verdict.note = Some(format!(
-                "its digest is that of {}, before the last transaction, so it cannot be compared",
+                "digest not verified: it was recorded at zxid {}, before the last transaction",
                 digest.zxid
             ));
         } else if verdict.exact_from > zxid || digest.zxid > zxid {
             verdict.note = Some(format!(
-                "it was taken while transactions went on (up to {}), so its digest can only be \
-                 compared once the log has been replayed",
+                "fuzzy snapshot with changes up to zxid {}: its digest can be verified only after \
+                 the log is replayed",
                 verdict.exact_from.max(digest.zxid)
             ));
         } else {
             verdict.problem = verdict.problem.or(Some(format!(
-                "its digest is {:#x}, and the nodes have {actual:#x}: the writer's memory or the \
-                 file was damaged",
+                "digest mismatch: expected {:#x}, computed {actual:#x}. The file, or the memory \
+                 of the server that wrote it, is corrupt",
                 digest.digest
             )));
         }
@@ -355,9 +356,7 @@ mod tests {
             same.problem.is_some_and(|problem| problem.contains("digest")),
             "another digest of the same zxid"
         );
-        for (zxid, part) in
-            [(0x56, "before the last transaction"), (0x58, "while transactions went on")]
-        {
+        for (zxid, part) in [(0x56, "before the last transaction"), (0x58, "fuzzy snapshot")] {
             let verdict = snapshot_with(wrong(zxid));
             assert_eq!(verdict.problem, None, "{zxid:#x}");
             assert!(

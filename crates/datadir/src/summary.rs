@@ -26,7 +26,7 @@ pub fn print(
 ) -> Result<(), Failure> {
     let tree = &snapshot.tree;
     if tree.get(start).is_none() {
-        return Err(Failure::unexpected(format!("there is no node {start} in this snapshot")));
+        return Err(Failure::unexpected(format!("Znode {start} does not exist in this snapshot")));
     }
     // The line of a parent comes before those of its children, but its sums are known only after
     // them.

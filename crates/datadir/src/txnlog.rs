@@ -65,7 +65,7 @@ impl<'p> LogFile<'p> {
         };
         if path.is_dir() {
             return Err(Failure::unexpected(format!(
-                "{} is a directory; name one of the log files in it",
+                "{} is a directory; specify a log file",
                 path.display()
             )));
         }
@@ -89,7 +89,7 @@ impl<'p> LogFile<'p> {
         let Self { path, size, header, .. } = self;
         if *size < FILE_HEADER.len() as u64 {
             return Err(Failure::unexpected(format!(
-                "{} has {size} bytes, which is no whole header of a log",
+                "{} is truncated: {size} bytes are too few for a log header",
                 path.display()
             )));
         }
@@ -129,8 +129,8 @@ impl<'p> LogFile<'p> {
         }
         let Ok(length) = usize::try_from(length) else {
             return Err(Failure::unexpected(format!(
-                "the record at offset {offset} has the length {length}: the log is damaged from \
-                 there on. `oxkeeper txnlog --verify` tells more."
+                "Corrupt log: the record at offset {offset} has length {length}. Run `oxkeeper \
+                 txnlog --verify` for details."
             )));
         };
         let end = start + length;
@@ -140,7 +140,7 @@ impl<'p> LogFile<'p> {
             return if has_room_for_mark { Err(partial()) } else { Ok(None) };
         }
         let with_mark = (end + 1).min(bytes.length());
-        // A damaged length could ask for as much memory as the log is long.
+        // A corrupt length could ask for as much memory as the log is long.
         if length > LONG_RECORD_BYTES
             && (with_mark == end || bytes.byte(end).map_err(unread)? != END_OF_RECORD)
         {
@@ -162,14 +162,14 @@ fn partial() -> Failure {
 
 fn text(payload: &[u8], calendar: &dyn Calendar) -> Result<String, Failure> {
     line(payload, calendar)
-        .map_err(|error| Failure::unexpected(format!("a record cannot be read: {error}")))
+        .map_err(|error| Failure::unexpected(format!("Cannot decode a record: {error}")))
 }
 
 /// Prints all records, as `zkTxnLogToolkit.sh <file>` does. A record with a wrong checksum is
 /// marked, and printed twice.
 ///
 /// # Errors
-/// The file cannot be read, is no log (exit code 2), or has a record without end mark.
+/// The file cannot be read, is not a log (exit code 2), or has a record without end mark.
 pub fn dump(path: &Path, calendar: &dyn Calendar, out: &mut dyn Write) -> Result<(), Failure> {
     let mut count = 0;
     let mut log = LogFile::open(path)?;
@@ -298,7 +298,7 @@ fn asks_for_fix(words: &mut Words<'_>, out: &mut dyn Write) -> Result<bool, Fail
         out.flush()?;
         let Some(word) = words.next() else {
             return Err(Failure::unexpected(
-                "no answer: standard input has ended; -y repairs without asking",
+                "No answer: standard input is closed; use -y to repair without asking",
             ));
         };
         match word.chars().next().map(|letter| letter.to_ascii_uppercase()) {
@@ -316,9 +316,9 @@ fn asks_for_fix(words: &mut Words<'_>, out: &mut dyn Write) -> Result<bool, Fail
 enum ChopEnd {
     /// The log contains the zxid.
     Found,
-    /// The log does not contain the zxid, or the file is no log.
+    /// The log does not contain the zxid, or the file is not a log.
     Missing,
-    /// A record is damaged.
+    /// A record is corrupt.
     Damaged(String),
 }
 
@@ -457,7 +457,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                 Some(format!("zxid {} comes after {last} at offset {}", record.zxid, record.offset))
             }
             Some((_, last)) if record.zxid > last && !follows(last, record.zxid) => Some(format!(
-                "zxid {} comes after {last} at offset {}: what lies between is missing",
+                "missing transactions: zxid {} comes after {last} at offset {}",
                 record.zxid, record.offset
             )),
             _ => LoggedTxn::read(record.payload).err().map(|error| {
@@ -472,20 +472,20 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
     let scan = scanned.map_err(|error| Failure::of_file(path, &error))?;
     match scan.end {
         LogEnd::Clean if !scan.has_header => {
-            verdict.note = Some("it is empty: no record was ever written".to_owned())
+            verdict.note = Some("the log is empty: no record was ever written".to_owned())
         }
         LogEnd::Clean => {}
         LogEnd::Torn { .. } => {
             let lost = scan.data_end.saturating_sub(scan.good_end);
             verdict.note = Some(format!(
-                "it ends with an interrupted write at offset {}; {lost} bytes do not count",
+                "the log ends with an interrupted write at offset {}; {lost} bytes are ignored",
                 scan.good_end
             ));
         }
         LogEnd::MarkMissing { zxid, end } => {
             let at = end - 1;
             verdict.note = Some(format!(
-                "the end mark of the last record, zxid {zxid}, is missing at offset {at}"
+                "the last record, zxid {zxid}, has no end-of-record marker at offset {at}"
             ));
         }
         LogEnd::Damaged(reason) => verdict.problem = verdict.problem.or(Some(reason)),

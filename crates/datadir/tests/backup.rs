@@ -130,7 +130,7 @@ fn files(backup: &Path) -> Vec<String> {
     names
 }
 
-/// Follows the steps of `docs/backup.md` and continues the backup in the same directory.
+/// Follows the steps of `docs/operate/backup.md` and continues the backup in the same directory.
 #[test]
 fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     let scratch = tempfile::tempdir().unwrap();
@@ -147,7 +147,7 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     let mut restored = build(&backup, Point::Zxid(Zxid(30))).unwrap();
     let refused = restore::write(&mut restored, &data, Found::default()).unwrap_err().message;
     assert!(
-        refused.contains("holds a state already") && refused.contains("--move-aside"),
+        refused.contains("already contains data") && refused.contains("--move-aside"),
         "{refused}"
     );
     let written =

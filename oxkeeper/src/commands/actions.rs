@@ -1,4 +1,5 @@
-//! What the subcommands do with their parsed arguments. Each returns the exit code.
+//! Runs subcommands: turns parsed arguments into library calls, prints the result and returns the
+//! exit code. Larger subcommands have their own modules.
 
 use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::Local;
@@ -62,7 +63,7 @@ pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
     let read = |file: &Path| {
         let text = std::fs::read_to_string(file).map_err(|error| Failure::of_file(file, &error))?;
-        let wrong = |_| Failure::unexpected(format!("{} has no process id", file.display()));
+        let wrong = |_| Failure::unexpected(format!("No process id in {}", file.display()));
         text.trim().parse().map_err(wrong)
     };
     let process = match path(matches, "pid-file") {
@@ -84,7 +85,7 @@ pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     let (host, port) = words::address(text(matches, "server").expect("it has a default"))?;
     let word = text(matches, "word").expect("required");
     if word.len() != 4 {
-        return Err(Failure::usage(format!("{word} has not four letters")));
+        return Err(Failure::usage(format!("{word} is not a four-letter command")));
     }
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
@@ -97,12 +98,12 @@ pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
     io::stdout().write_all(format!("{answer}{end}").as_bytes())?;
     if answer.starts_with(&format!("{word} is not executed because")) {
         return Err(Failure::unexpected(format!(
-            "The server refuses {word}: add it to 4lw.commands.whitelist in its zoo.cfg"
+            "The server rejected {word}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));
     }
     if answer.is_empty() {
         return Err(Failure::unexpected(format!(
-            "The server closed the connection without an answer: it does not know {word}"
+            "The server closed the connection without a response: unknown command {word}"
         )));
     }
     Ok(0)
@@ -231,7 +232,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
                 .through
                 .map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
             say!(
-                "{through}: {} transactions and {} snapshots shipped",
+                "{through}: {} transactions and {} snapshots copied",
                 pass.transactions,
                 pass.snapshots.len()
             );
@@ -274,7 +275,7 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
     say!(
         "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
-         digests of which match",
+         digests verified",
         restored.zxid,
         restored.tree.node_count() - 1,
         restored.tree.session_count(),
@@ -298,7 +299,7 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         let written = restore::write(&mut restored, &to, may_hold)?;
         drop(progress);
         restored.notes.iter().for_each(|note| eprintln!("{note}"));
-        say!("written and read back: {}", written.display());
+        say!("Restored and verified: {}", written.display());
     }
     Ok(0)
 }
@@ -319,7 +320,7 @@ fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
 /// Returns the directories in a configuration. The rest of it may be incomplete or from a later
 /// version.
 pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
-    // A file that cannot be opened is no wrong invocation, and has another exit code.
+    // An unreadable file is not a usage error, so it has a different exit code.
     std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
     let outline = locate::outline(file)?;
     let Some(data) = outline.data_dir else {
@@ -355,7 +356,7 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
         // The values that the scripts set.
         None => match std::env::var_os("ZOOCFG").filter(|file| !file.is_empty()) {
             Some(config) => config.into(),
-            None => return Err(Failure::usage("say which configuration: --configfile=zoo.cfg")),
+            None => return Err(Failure::usage("No configuration file: use --configfile=zoo.cfg")),
         },
     };
     // ZooKeeper's message, which it also prints on standard output.
@@ -403,7 +404,7 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
     let algorithm = text(matches, "algorithm").expect("it has a default");
     let show = |user: &str| {
         if !user.contains(':') {
-            return Err(Failure::usage("user and password are given as USER:PASSWORD"));
+            return Err(Failure::usage("Invalid credentials: expected USER:PASSWORD"));
         }
         say!("{}", java::digest(algorithm, user)?);
         Ok(())

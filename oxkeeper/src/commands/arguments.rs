@@ -41,7 +41,7 @@ fn define(help: &'static str) -> Arg {
 }
 
 fn timeout() -> Arg {
-    option("timeout", "MS", "How long to wait for an answer; also with a unit, as in 5s")
+    option("timeout", "MS", "Response timeout, in ms or with a unit such as 5s")
         .value_parser(when::duration_ms)
         .default_value("5000")
 }
@@ -61,10 +61,10 @@ pub(super) fn server(command: Command) -> Command {
                 .help("zoo.cfg, or port and data directory"),
         )
         .after_help(
-            "Without arguments: standalone on port 2181 with its data in ./data. -Dkey=value sets \
-             an option that zoo.cfg has not; the variables SERVER_JVMFLAGS and JVMFLAGS may hold \
-             such words, too. All options: man zoo.cfg, or docs/configuration.md. `oxkeeper \
-             preflight` checks a configuration first.",
+            "Without arguments, runs a standalone server on port 2181 with its data in ./data. \
+             -Dkey=value sets an option that is not in zoo.cfg; SERVER_JVMFLAGS and JVMFLAGS may \
+             contain such flags too. For all options, see man zoo.cfg or \
+             docs/reference/configuration.md. To check a configuration, run `oxkeeper preflight`.",
         )
 }
 
@@ -79,20 +79,19 @@ pub(super) fn bench(command: Command) -> Command {
             Arg::new("servers")
                 .value_name("HOST:PORT[,HOST:PORT...][/PATH]")
                 .default_value("localhost:2181")
-                .help("Servers to measure; the znodes are made below PATH, which must exist"),
+                .help("Connection string; test znodes are created under PATH, which must exist"),
         )
-        .arg(number("seconds", "5", "Time for each kind of request"))
-        .arg(number("sessions", "16", "Sessions"))
+        .arg(number("seconds", "5", "Duration of the test of each request type"))
+        .arg(number("sessions", "16", "Number of sessions"))
         .arg(number("outstanding", "1", "Requests in flight on each session"))
-        .arg(number("znodes", "1000", "Znodes that are read and written"))
-        .arg(number("bytes", "100", "Length of their data"))
+        .arg(number("znodes", "1000", "Number of znodes to read and write"))
+        .arg(number("bytes", "100", "Data size of each znode"))
         .after_help(
-            "It loads the servers as fast as they answer: clients that work there at the same \
-             time get slower. All znodes are ephemeral, below /oxkeeper-bench-PID, and are \
-             removed at the end. The exit code is 1 if requests failed.\n\nDevelopers compare \
-             servers with `oxkeeper bench compare`, `ensemble`, `load` and others; `oxkeeper \
-             bench compare --help` lists them. These need the program oxkeeper-bench, which \
-             `cargo install --path dev/bench` builds from the sources.",
+            "The benchmark saturates the servers, which slows down other clients. Its znodes are \
+             ephemeral, are created under /oxkeeper-bench-PID, and are removed afterwards. The \
+             exit code is 1 if any request failed.\n\n`oxkeeper bench compare --help` lists the \
+             developer commands, such as `compare`, `ensemble` and `load`. They need the \
+             oxkeeper-bench binary; build it with `cargo install --path dev/bench`.",
         )
 }
 
@@ -103,15 +102,15 @@ pub(super) fn status(command: Command) -> Command {
                 .value_name("HOST:PORT")
                 .num_args(0..)
                 .default_value("localhost:2181")
-                .help("Servers to ask, or a connection string"),
+                .help("Servers to query, or a connection string"),
         )
-        .arg(switch("cluster", "Also ask all members that these servers list"))
+        .arg(switch("cluster", "Also query all other members of the ensemble"))
         .arg(timeout())
         .after_help(format!(
-            "Below them stands what is wrong, since when, and what to do, as far as Oxkeeper \
-             servers say. The exit code is 1 if any of them does not serve reads and writes, or on \
-             a split brain: one of them lists another as a member, and that one has a different \
-             leader or runs standalone.\n\n{}",
+            "Problems that Oxkeeper servers report are listed below the table, with their \
+             duration and remedy. The exit code is 1 if any server is not serving reads and \
+             writes, or on a split brain: one server lists another as a member, but that one has \
+             a different leader or runs standalone.\n\n{}",
             security::HELP
         ))
 }
@@ -132,8 +131,8 @@ pub(super) fn word(command: Command) -> Command {
         )
         .arg(timeout())
         .after_help(format!(
-            "The exit code is 1 if the server cannot be reached, does not know the word, or does \
-             not allow it (4lw.commands.whitelist).\n\n{}",
+            "The exit code is 1 if the server is unreachable, or if the command is unknown or not \
+             in 4lw.commands.whitelist.\n\n{}",
             security::HELP
         ))
 }
@@ -145,79 +144,84 @@ pub(super) fn history(command: Command) -> Command {
             Arg::new("path")
                 .value_name("PATH")
                 .required_unless_present("session")
-                .help("The znode, with all below it"),
+                .help("The znode, including its descendants"),
         )
         .arg(
-            path_option(
-                "config",
-                "ZOO.CFG",
-                "A server's configuration, which names its directories",
-            )
-            .conflicts_with_all(["from", "log-dir"]),
+            path_option("config", "ZOO.CFG", "Read dataDir and dataLogDir from this file")
+                .conflicts_with_all(["from", "log-dir"]),
         )
         .arg(
-            path_option("from", "DIR", "A dataDir or a backup, in place of --config")
+            path_option("from", "DIR", "A dataDir or backup directory, instead of --config")
                 .required_unless_present("config"),
         )
         .arg(
-            path_option("log-dir", "DIR", "The dataLogDir that belongs to it, if it has one")
+            path_option("log-dir", "DIR", "The dataLogDir of --from, if it is separate")
                 .alias("from-log-dir"),
         )
         .arg(
-            option("session", "ID", "What this session did, and why it ended; 0x... or decimal")
-                .allow_negative_numbers(true),
+            option(
+                "session",
+                "ID",
+                "Show this session's writes and why it closed; 0x... or decimal",
+            )
+            .allow_negative_numbers(true),
         )
-        .arg(moment("since", "WHEN", "Nothing before this zxid or time"))
-        .arg(moment("until", "WHEN", "Nothing after this zxid or time"))
-        .arg(switch("only", "This znode only, nothing below it").requires("path"))
-        .arg(switch("data", "Print the data that each change has set"))
-        .arg(switch("diff", "Print the difference to the value before"))
+        .arg(moment("since", "WHEN", "Start at this zxid or time"))
+        .arg(moment("until", "WHEN", "Stop at this zxid or time"))
+        .arg(switch("only", "Exclude the znode's descendants").requires("path"))
+        .arg(switch("data", "Print the data written by each change"))
+        .arg(switch("diff", "Print a diff against the previous value"))
         .arg(
-            switch("export", "Print the subtree as it was, for `oxkeeper cli import`")
+            switch("export", "Export a past state of the subtree, for `oxkeeper cli import`")
                 .requires("path")
                 .conflicts_with_all(OF_LISTS),
         )
         .arg(
-            moment("at", "WHEN", "With --export: after this zxid or at this time; else the newest")
+            moment("at", "WHEN", "With --export: the state at this zxid or time (default: latest)")
                 .requires("export")
                 .conflicts_with_all(OF_LISTS),
         )
         .arg(
-            moment("before", "WHEN", "With --export: just before this zxid or time")
+            moment("before", "WHEN", "With --export: the state just before this zxid or time")
                 .requires("export")
                 .conflicts_with("at")
                 .conflicts_with_all(OF_LISTS),
         )
         .arg(
-            switch(
-                "ephemerals",
-                "With --export: with ephemeral znodes, which an import leaves out",
-            )
-            .requires("export")
-            .conflicts_with_all(OF_LISTS),
+            switch("ephemerals", "With --export: include ephemeral znodes, which import skips")
+                .requires("export")
+                .conflicts_with_all(OF_LISTS),
         )
-        .arg(option("aside", "LABEL", "Read the history that a restore or a leader has set aside"))
+        .arg(option(
+            "aside",
+            "LABEL",
+            "Read the oxkeeper.aside.* files left by a restore or a resync",
+        ))
         .arg(
-            path_option("clients-from", "DIR", "Also name the clients that this member has noted")
-                .action(ArgAction::Append),
+            path_option(
+                "clients-from",
+                "DIR",
+                "Also read client addresses from another member's directory",
+            )
+            .action(ArgAction::Append),
         )
-        .arg(switch("json", "Print a line of JSON for each finding"))
+        .arg(switch("json", "Print one JSON object per line"))
         .after_help(
-            "WHEN is a zxid (0x100000005), a time as any command prints it or as in \
-             2026-11-23T03:45:32Z (without a zone, local time), `yesterday 14:30`, `2h` or `10m \
-             ago`. Nothing is changed, the server may be running, and the files may be \
-             ZooKeeper's. The exit code is 1 if the files do not have the answer or a log is \
-             damaged.\n\nTo undo a deleteall:\n  oxkeeper history --config zoo.cfg --export \
-             --before 0x2a /app >app.json\n  oxkeeper cli import --skip-existing app.json \
-             /app\n\nTo put back one value:\n  oxkeeper history --config zoo.cfg --export --only \
-             --before 0x2a /app >one.json\n  oxkeeper cli import -f --keep-acls one.json /app",
+            "WHEN is a zxid (0x100000005) or a time: 2026-11-23T03:45:32Z (local time if it has \
+             no zone), `yesterday 14:30`, `2h`, `10m ago`, or a time printed by any command. This \
+             command only reads files, so the server may be running; ZooKeeper's files work too. \
+             The exit code is 1 if the files do not cover the request or a log is corrupt.\n\nTo \
+             undo a deleteall:\n  oxkeeper history --config zoo.cfg --export --before 0x2a /app \
+             >app.json\n  oxkeeper cli import --skip-existing app.json /app\n\nTo restore one \
+             value:\n  oxkeeper history --config zoo.cfg --export --only --before 0x2a /app \
+             >one.json\n  oxkeeper cli import -f --keep-acls one.json /app",
         )
 }
 
 pub(super) fn txnlog(command: Command) -> Command {
     command
-        .arg(flag("dump", 'd', "Print every transaction (what is done without options)"))
-        .arg(flag("recover", 'r', "Write a copy with right checksums to FILE.fixed"))
+        .arg(flag("dump", 'd', "Print every transaction (default)"))
+        .arg(flag("recover", 'r', "Write a copy with corrected checksums to FILE.fixed"))
         .arg(flag(
             "verbose",
             'v',
@@ -232,12 +236,12 @@ pub(super) fn txnlog(command: Command) -> Command {
             option(
                 "zxid",
                 "ZXID",
-                "With --chop: the last one to keep, as 0x100000005 or in decimal",
+                "With --chop: the last zxid to keep, as 0x100000005 or in decimal",
             )
             .short('z'),
         )
         .arg(
-            switch("verify", "Judge each file: checksums, end marks, an order without holes")
+            switch("verify", "Verify checksums, end-of-record markers and the zxid sequence")
                 .conflicts_with_all(["dump", "recover", "chop"]),
         )
         .arg(files("log.<zxid>"))
@@ -245,10 +249,10 @@ pub(super) fn txnlog(command: Command) -> Command {
 
 pub(super) fn snapshot(command: Command) -> Command {
     command
-        .arg(flag("data", 'd', "Show each node's data as base64"))
-        .arg(switch("json", "Show sizes in the format of ncdu").conflicts_with("data"))
+        .arg(flag("data", 'd', "Show each znode's data as base64"))
+        .arg(switch("json", "Print znode sizes as JSON for ncdu").conflicts_with("data"))
         .arg(
-            switch("verify", "Judge each file: header, nodes, checksums, digest")
+            switch("verify", "Verify the header, znodes, checksums and digest")
                 .conflicts_with_all(["data", "json"]),
         )
         .arg(
@@ -256,12 +260,12 @@ pub(super) fn snapshot(command: Command) -> Command {
                 .conflicts_with_all(["data", "json", "verify"]),
         )
         .arg(
-            option("bytes", "N", "With --compare: by more bytes of data than this")
+            option("bytes", "N", "With --compare: report differences of more than N bytes")
                 .value_parser(value_parser!(i32))
                 .default_value("0"),
         )
         .arg(
-            option("nodes", "N", "With --compare: by more nodes than this")
+            option("nodes", "N", "With --compare: report differences of more than N znodes")
                 .value_parser(value_parser!(i32))
                 .default_value("0"),
         )
@@ -269,12 +273,12 @@ pub(super) fn snapshot(command: Command) -> Command {
             option(
                 "summary",
                 "PATH",
-                "Show how many nodes and bytes lie below PATH and its children",
+                "Show the znode count and data size of the subtrees under PATH",
             )
             .conflicts_with_all(["data", "json", "verify", "compare"]),
         )
         .arg(
-            option("depth", "N", "With --summary: levels that are shown, 0 for all")
+            option("depth", "N", "With --summary: number of levels to show, or 0 for all")
                 .value_parser(value_parser!(i32))
                 .default_value("1"),
         )
@@ -305,19 +309,18 @@ pub(super) fn backup(command: Command) -> Command {
         }))
         .group(clap::ArgGroup::new("source").args(["config", "from", "server"]).required(true))
         .arg(
-            path_option(
-                "config",
-                "ZOO.CFG",
-                "The server's configuration, which names its directories",
-            )
-            .conflicts_with_all(["from", "log-dir"]),
+            path_option("config", "ZOO.CFG", "Read dataDir and dataLogDir from this file")
+                .conflicts_with_all(["from", "log-dir"]),
         )
-        .arg(path_option("from", "DIR", "The server's dataDir, in place of --config"))
+        .arg(path_option("from", "DIR", "The server's dataDir, instead of --config"))
         .arg(path_option("log-dir", "DIR", "The server's dataLogDir, if it has one"))
-        .arg(path_option("to", "DIR", "Where the backup is, or is to be").required(true))
-        .arg(switch("once", "Ship what is there, and end"))
         .arg(
-            option("interval", "MS", "How often to look for more; also with a unit, as in 5s")
+            path_option("to", "DIR", "The backup directory; created if it is missing")
+                .required(true),
+        )
+        .arg(switch("once", "Copy the existing files and exit"))
+        .arg(
+            option("interval", "MS", "Polling interval, in ms or with a unit such as 5s")
                 .value_parser(when::duration_ms)
                 .default_value("1000"),
         )
@@ -325,16 +328,17 @@ pub(super) fn backup(command: Command) -> Command {
             option(
                 "retain",
                 "N",
-                "Keep the newest N snapshots and what comes after them (at least 3); without it, \
-                 all",
+                "Keep the newest N snapshots (at least 3) and their logs; default: keep all",
             )
             .value_parser(value_parser!(i32).range(3..)),
         )
         .after_help(
-            "The backup is a data directory: every tool reads it, and `oxkeeper restore` makes \
-             any state since its oldest snapshot of it. When the server is restored, its backup \
-             goes on in the same place; what was given up is kept there in `earlier-1`, \
-             `earlier-2` ...",
+            "With --config or --from, snapshots and transaction logs are copied until you stop \
+             the command. The backup has the layout of a dataDir, and can be restored to any \
+             point since its oldest snapshot. If the server is restored, the previous history \
+             moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one snapshot is \
+             downloaded, verified and saved as snapshot-TIME-ZXID.snap. This needs all \
+             permissions on /. A failed download leaves older backups unchanged.",
         )
 }
 
@@ -344,12 +348,12 @@ pub(super) fn restore(command: Command) -> Command {
             path_option("from", "PATH", "Snapshot file, backup directory or dataDir")
                 .required(true),
         )
-        .arg(path_option("from-log-dir", "DIR", "The dataLogDir that belongs to it, if it has one"))
+        .arg(path_option("from-log-dir", "DIR", "The dataLogDir of --from, if it is separate"))
         .arg(
             path_option(
                 "config",
                 "ZOO.CFG",
-                "The configuration of the server to restore, which names its directories",
+                "Read the target dataDir and dataLogDir from this file",
             )
             .conflicts_with_all(["to", "log-dir"]),
         )
@@ -357,34 +361,33 @@ pub(super) fn restore(command: Command) -> Command {
             path_option(
                 "to",
                 "DIR",
-                "The dataDir to write, in place of --config; must hold no state",
+                "The target dataDir, instead of --config; must be empty without --move-aside",
             )
             .required_unless_present_any(["check", "config"]),
         )
-        .arg(path_option("log-dir", "DIR", "The dataLogDir of the new server, if it has one"))
+        .arg(path_option("log-dir", "DIR", "The target dataLogDir, if it is separate"))
         .arg(
             option(
                 "to-zxid",
                 "ZXID",
-                "The state after this transaction, as 0x100000005 or in decimal",
+                "Restore up to and including this zxid, as 0x100000005 or in decimal",
             )
             .conflicts_with("to-time"),
         )
         .arg(moment(
             "to-time",
             "TIME",
-            "The state at 2026-11-23T03:45:32Z (without a zone, local time), `2h ago`, or ms since \
-             1970",
+            "Restore to a time: 2026-11-23T03:45:32Z (local time if it has no zone), `2h ago`, or \
+             ms since 1970",
         ))
         .arg(switch(
             "member",
-            "The server is a member of an ensemble, all of which are restored: its epoch files \
-             stay, so that clients go on. Known by itself with --config",
+            "The target is an ensemble member: keep its epoch files, so that clients can \
+             reconnect. Restore all members together. Detected automatically with --config",
         ))
         .arg(switch(
             "move-aside",
-            "Keep the state that is there under names that begin with oxkeeper.aside, and write \
-             the restored one",
+            "Replace existing snapshots and logs, and keep them as oxkeeper.aside.*",
         ))
         .arg(
             switch("if-empty", "Do nothing, and exit with 0, if the target already contains data")
@@ -400,13 +403,10 @@ pub(super) fn restore(command: Command) -> Command {
             .value_parser(value_parser!(u32).range(..=1_000_000)),
         )
         .arg(
-            switch("check", "Only find out whether that state can be restored")
+            switch("check", "Verify that the backup can be restored, and write nothing")
                 .conflicts_with_all(["to", "config", "member", "move-aside"]),
         )
-        .arg(switch(
-            "ignore-digests",
-            "Restore even if the transactions announce another digest than the tree has",
-        ))
+        .arg(switch("ignore-digests", "Restore despite a digest mismatch or a fuzzy snapshot"))
 }
 
 pub(super) fn cleanup(command: Command) -> Command {
@@ -431,32 +431,28 @@ pub(super) fn cleanup(command: Command) -> Command {
 
 pub(super) fn initialize(command: Command) -> Command {
     command
-        .arg(path_option(
-            "configfile",
-            "ZOO.CFG",
-            "The server's configuration; without it, $ZOOCFG",
-        ))
-        .arg(option("myid", "N", "The server's number in its ensemble, 0 to 255"))
-        .arg(switch("force", "Throw away what is there"))
+        .arg(path_option("configfile", "ZOO.CFG", "The server's configuration (default: $ZOOCFG)"))
+        .arg(option("myid", "N", "The server id, 0 to 255"))
+        .arg(switch("force", "Delete existing data"))
 }
 
 pub(super) fn reload(command: Command) -> Command {
     command
         .arg(
-            option("pid", "PID", "The server's process")
+            option("pid", "PID", "The server's process id")
                 .value_parser(value_parser!(u32).range(1..)),
         )
-        .arg(path_option("pid-file", "FILE", "A file with that process id"))
+        .arg(path_option("pid-file", "FILE", "A file that contains the server's process id"))
         .group(clap::ArgGroup::new("process").args(["pid", "pid-file"]).required(true))
-        .arg(switch("check", "Only find out whether the process can be reloaded"))
+        .arg(switch("check", "Only check whether the server can be reloaded"))
         .arg(timeout().help("How long to wait for the result").default_value("120000"))
         .after_help(
-            "Sends SIGUSR2, but only to a server that says that it can be reloaded, and waits for \
-             the result. Run it as root or as the server's user, in the server's container if it \
-             has one. Exit codes: 0 done; 1 the configuration, the binary or the data files are \
-             broken, so do not restart; 3 only a restart can do it; 4 no such process, or no \
-             permission; 5 the server does not serve again, or there is no result. \
-             After 1 and 3 the server goes on as it was.",
+            "Checks that the server supports reloading, sends it SIGUSR2, and waits for the \
+             result. Run it as root or as the server's user, inside the server's container if it \
+             has one. Exit codes: 0 reloaded; 1 invalid configuration, binary or data files, so \
+             do not restart; 3 a restart is required; 4 no such process, or permission denied; 5 \
+             the server has not resumed serving, or reported no result. After 1 and 3 the server \
+             keeps running unchanged.",
         )
 }
 
@@ -471,10 +467,10 @@ pub(super) fn locate(command: Command) -> Command {
                 .help("The server's configuration"),
         )
         .after_help(
-            "The file is read as the server reads it, and nothing is changed. The output is for \
-             `eval` in a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and \
-             isSSL, and for zkServer.sh also formerPidDir and clientPortReport. A variable without \
-             a value is empty. The exit code is 2 if the file cannot be read or has no dataDir.",
+            "Parses the file as the server does, and changes nothing. The output is for `eval` in \
+             a shell: it sets dataDir, dataLogDir, clientPortAddress, clientPort and isSSL, and \
+             for zkServer.sh also formerPidDir and clientPortReport. Unset values are empty. The \
+             exit code is 2 if the file cannot be read or has no dataDir.",
         )
 }
 
@@ -488,12 +484,12 @@ pub(super) fn preflight(command: Command) -> Command {
                 .help("The server's configuration"),
         )
         .arg(define("Server property"))
-        .arg(switch("offline", "Look at this member's files only, and ask no other member"))
+        .arg(switch("offline", "Check local files only, and contact no other server"))
         .after_help(
-            "Nothing is changed. Where zoo.cfg names an ensemble, its members are asked for \
-             versions, roles and configuration. The exit code is that of a start with this \
-             configuration, or 1 if it would miss what only the scripts read (java.env), or if \
-             the ensemble speaks against stopping this member now or needs \
+            "Changes nothing. If zoo.cfg lists an ensemble, its members are queried for their \
+             versions, roles and configuration. If the server would fail to start, the exit code \
+             is the server's. It is 1 if the server would miss options that only the scripts read \
+             (java.env), if stopping this member now is unsafe, or if the ensemble needs \
              oxkeeper.compatibleWith.",
         )
 }
@@ -527,15 +523,15 @@ pub(super) fn digest(command: Command) -> Command {
             Arg::new("user")
                 .value_name("USER:PASSWORD")
                 .num_args(0..)
-                .help("Without any, each line of standard input is one"),
+                .help("Credentials to hash; by default, read from standard input, one per line"),
         )
         .arg(
-            option("algorithm", "NAME", "That of DigestAuthenticationProvider.digestAlg")
+            option("algorithm", "NAME", "The server's DigestAuthenticationProvider.digestAlg")
                 .default_value("SHA1"),
         )
         .after_help(
-            "A server whose zoo.cfg has DigestAuthenticationProvider.superDigest=super:HASH lets \
-             who says `addauth digest super:PASSWORD` do everything. In an ACL it is \
+            "With DigestAuthenticationProvider.superDigest=super:HASH in zoo.cfg, a client that \
+             runs `addauth digest super:PASSWORD` bypasses all ACLs. In an ACL, write \
              digest:USER:HASH:PERMISSIONS.",
         )
 }
@@ -545,10 +541,10 @@ pub(super) fn completions(command: Command) -> Command {
         Arg::new("shell")
             .required(true)
             .value_parser(value_parser!(clap_complete::Shell))
-            .help("Which shell"),
+            .help("The shell to generate completions for"),
     )
 }
 
 pub(super) fn man(command: Command) -> Command {
-    command.arg(path_option("to", "DIR", "Where to write them").default_value("."))
+    command.arg(path_option("to", "DIR", "Output directory").default_value("."))
 }

@@ -21,11 +21,11 @@ use std::process::ExitCode;
 /// Does the work of a subcommand, and returns the exit code.
 type Action = fn(&ArgMatches) -> Result<u8, Failure>;
 
-/// Who reads the arguments of a subcommand.
+/// How the arguments of a subcommand are parsed.
 enum Run {
-    /// clap.
+    /// By clap.
     Parsed(Action),
-    /// The library that does the work.
+    /// By the subcommand itself, which follows ZooKeeper's syntax.
     Raw(fn(&[String]) -> ExitCode),
 }
 
@@ -45,67 +45,67 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "cli",
-        about: "Talk to servers as zkCli.sh does: a shell, or a single command",
+        about: "Run a zkCli.sh shell, or a single client command",
         arguments: manual::cli_arguments,
         run: Run::Raw(|rest| oxkeeper_cli::main(rest.to_vec(), &version::full())),
     },
     Subcommand {
         name: "status",
-        about: "Show how servers do, a line for each",
+        about: "Show the role and health of servers",
         arguments: arguments::status,
         run: Run::Parsed(actions::status),
     },
     Subcommand {
         name: "reload",
-        about: "Let a running server take its new program and zoo.cfg, and keep its clients",
+        about: "Reload a server's binary and zoo.cfg without disconnecting clients",
         arguments: arguments::reload,
         run: Run::Parsed(actions::reload),
     },
     Subcommand {
         name: "4lw",
-        about: "Ask a server a four-letter word",
+        about: "Send a four-letter command to a server",
         arguments: arguments::word,
         run: Run::Parsed(actions::word),
     },
     Subcommand {
         name: "history",
-        about: "Show who changed a znode, what a session did, or a subtree as it was",
+        about: "Show who changed a znode, what a session did, or a past state of a subtree",
         arguments: arguments::history,
         run: Run::Parsed(history::run),
     },
     Subcommand {
         name: "txnlog",
-        about: "Show, check, repair and cut transaction logs",
+        about: "Dump, verify, repair or truncate transaction logs",
         arguments: arguments::txnlog,
         run: Run::Parsed(actions::txnlog),
     },
     Subcommand {
         name: "snapshot",
-        about: "Show, check, compare and sum up snapshots",
+        about: "Dump, verify, compare or summarise snapshots",
         arguments: arguments::snapshot,
         run: Run::Parsed(actions::snapshots),
     },
     Subcommand {
         name: "backup",
-        about: "Ship a server's snapshots and logs to another directory, continuously",
+        about: "Back up a server continuously, or download a snapshot over the network",
         arguments: arguments::backup,
         run: Run::Parsed(actions::back_up),
     },
     Subcommand {
         name: "restore",
-        about: "Restore the end, a zxid or a time of a backup",
+        about: "Restore a backup, optionally to a point in time",
         arguments: arguments::restore,
         run: Run::Parsed(actions::restore_state),
     },
     Subcommand {
         name: "cleanup",
-        about: "Delete old snapshots and logs",
+        about: "Purge old snapshots and transaction logs",
         arguments: arguments::cleanup,
         run: Run::Parsed(actions::clean_up),
     },
     Subcommand {
         name: "initialize",
-        about: "Make empty data directories for a new server",
+        about: "Create empty data directories for a new server",
         arguments: arguments::initialize,
         run: Run::Parsed(actions::initialise),
     },
@@ -129,7 +129,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "certs",
-        about: "Make an authority, certificates for members and clients, and their settings",
+        about: "Create a CA, server and client certificates, and the matching TLS settings",
         arguments: certs::arguments,
         run: Run::Parsed(certs::run),
     },
@@ -141,7 +141,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "bench",
-        about: "Measure running servers: reads, writes, creates and deletes",
+        about: "Benchmark running servers with reads, writes, creates and deletes",
         arguments: arguments::bench,
         run: Run::Raw(bench),
     },
@@ -153,7 +153,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
     },
     Subcommand {
         name: "man",
-        about: "Write the manual pages",
+        about: "Generate the man pages",
         arguments: arguments::man,
         run: Run::Parsed(actions::write_manual),
     },
@@ -250,19 +250,20 @@ fn command_of(subcommand: &Subcommand) -> Command {
     (subcommand.arguments)(Command::new(subcommand.name).about(subcommand.about))
 }
 
-/// Returns the whole program for help, completions and manual pages.
+/// Returns the complete command tree, for help, completions and man pages.
 fn program() -> Command {
     Command::new("oxkeeper")
         .version(version::OXKEEPER)
-        .about("A drop-in for Apache ZooKeeper: the server and everything an operator needs")
+        .about("A drop-in replacement for Apache ZooKeeper: server and command-line tools")
         .override_usage(
             "oxkeeper <COMMAND> [...]\n       oxkeeper [-Dkey=value ...] [zoo.cfg]\n       \
              oxkeeper [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]",
         )
         .after_help(
-            "Without a command, a server is run: on zoo.cfg, or without any argument standalone \
-             on port 2181 with its data in ./data.\n`oxkeeper help <COMMAND>` tells more. \
-             Variables: SERVER_JVMFLAGS and JVMFLAGS (their -D words count), RUST_LOG.",
+            "Without a command, oxkeeper runs a server. Without any argument, that is a \
+             standalone server on port 2181 with its data in ./data.\nSee `oxkeeper help \
+             <COMMAND>` for details. Environment: SERVER_JVMFLAGS and JVMFLAGS (for -D options), \
+             RUST_LOG.",
         )
         .disable_help_subcommand(true)
         .subcommands(SUBCOMMANDS.iter().map(command_of))

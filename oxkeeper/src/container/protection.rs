@@ -1,8 +1,7 @@
-//! TLS and logins by the variables of Bitnami's image: the lines of zoo.cfg and the JAAS file that
-//! they stand for.
+//! Translates the TLS and authentication variables of the image, most of them Bitnami's, into
+//! zoo.cfg options and a JAAS file.
 //!
-//! What is asked for and cannot be made ends the start: a server that should be protected never
-//! starts open.
+//! Incomplete settings are a startup error, so that a server never runs unsecured by accident.
 
 use super::Variable;
 use super::variables::is_yes;
@@ -12,7 +11,7 @@ use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties::escape_value;
 use std::path::Path;
 
-/// Where passwords for SASL are, beside zoo.cfg.
+/// The name of the generated JAAS file.
 pub const JAAS_FILE: &str = "zoo_jaas.conf";
 
 /// The port for TLS in Bitnami's image.
@@ -54,13 +53,13 @@ fn asks_for(variable: Variable<'_>, name: &str) -> bool {
     variable(name).is_some_and(|value| is_yes(&value))
 }
 
-/// Returns whether clients have to log in.
+/// Returns whether clients must authenticate.
 pub fn asks_for_logins(variable: Variable<'_>) -> bool {
     asks_for(variable, "ZOO_ENABLE_AUTH")
 }
 
-/// Returns the lines of zoo.cfg that make clients log in. Bitnami's image closes `/` by an ACL that
-/// it sets in its first start; these close the server to everybody else.
+/// Returns the options that require SASL. Bitnami's image instead sets an ACL on `/` at its first
+/// start.
 pub fn login_lines(variable: Variable<'_>) -> Vec<String> {
     let lines = [
         "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
@@ -135,10 +134,10 @@ pub fn super_digest_option(
     Ok(Some(format!("-Dzookeeper.DigestAuthenticationProvider.superDigest={digest}")))
 }
 
-/// Returns the JAAS file, if somebody has to log in.
+/// Returns the content of the JAAS file, if client or quorum SASL is enabled.
 ///
 /// # Errors
-/// Users or passwords are missing, or cannot stand in such a file.
+/// Users or passwords are missing, or cannot be represented in a JAAS file.
 pub fn jaas(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     let mut text = String::new();
     if asks_for(variable, "ZOO_ENABLE_AUTH") {
@@ -163,7 +162,7 @@ pub fn jaas(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     Ok(Some(text).filter(|text| !text.is_empty()))
 }
 
-/// Who may log in. The variables have lists.
+/// Returns a section with the accepted users. Both variables are lists.
 fn server_section(
     variable: Variable<'_>,
     section: &str,
@@ -179,7 +178,7 @@ fn server_section(
     let [users, passwords] = names.map(list);
     if users.is_empty() || users.len() != passwords.len() {
         return Err(Failure::usage(format!(
-            "{} and {} must name at least one user, and a password for each",
+            "{} and {} must list at least one user, and a password for each",
             names[0], names[1]
         )));
     }
@@ -188,7 +187,7 @@ fn server_section(
     };
     if let Some(odd) = users.iter().find(|user| !is_plain(user)) {
         return Err(Failure::usage(format!(
-            "{}: the name {odd} may have letters, digits and _ - . only",
+            "{}: invalid user name {odd}; use only letters, digits and _ - .",
             names[0]
         )));
     }
@@ -199,7 +198,7 @@ fn server_section(
     Ok(section_of(section, &entries.collect::<Result<Vec<_>, Failure>>()?))
 }
 
-/// How this server, or a client beside it, logs in.
+/// Returns a section with the credentials of a learner or a local client.
 fn client_section(
     variable: Variable<'_>,
     section: &str,
@@ -225,7 +224,7 @@ fn section_of(section: &str, entries: &[(String, String)]) -> String {
 fn quoted(name: &str, value: &str) -> Result<String, Failure> {
     if value.contains("${") || value.contains(char::is_control) {
         return Err(Failure::usage(format!(
-            "{name}: a value with ${{ or a control character cannot stand in a JAAS file"
+            "{name}: a value in a JAAS file cannot contain ${{ or control characters"
         )));
     }
     Ok(format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")))

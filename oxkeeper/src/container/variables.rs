@@ -1,5 +1,5 @@
-//! The variables of the official image and of Bitnami's, and the zoo.cfg and the server's number
-//! that they stand for.
+//! Derives zoo.cfg and the server id from the `ZOO_*` variables of the official `zookeeper` image
+//! and of Bitnami's image.
 
 use super::{Variable, protection};
 
@@ -38,7 +38,7 @@ const OPTIONS: &[(&str, &[&str], Option<&str>)] = &[
     ("fips-mode", &["ZOO_FIPS_MODE"], None),
 ];
 
-/// Further variables that are read, or have nothing to set here.
+/// Variables that are read elsewhere, or accepted and ignored.
 const OTHERS: &[&str] = &[
     "ZOO_CFG_EXTRA",
     "ZOO_CONF_DIR",
@@ -55,7 +55,7 @@ const OTHERS: &[&str] = &[
     "ZOO_SERVER_ID",
 ];
 
-/// Beginning of variables that stand for any option: `ZOO_CFG_ssl_crl` is `ssl.crl`.
+/// Prefix of variables that set any option: `ZOO_CFG_ssl_crl` sets `ssl.crl`.
 const ANY_OPTION: &str = "ZOO_CFG_";
 
 pub fn is_yes(value: &str) -> bool {
@@ -108,13 +108,13 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
     }
     let servers = servers(variable);
     if servers.len() > 1 {
-        // A pod starts before its own name has an address. By default, the server would end after
-        // three tries.
+        // A pod starts before its own name resolves. By default, the server would exit after three
+        // attempts.
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
     lines.extend(protection::lines(variable));
-    // The last of equal keys counts.
+    // The last value of a key wins.
     lines.extend(further);
     lines.extend(
         variable("ZOO_CFG_EXTRA")
@@ -156,15 +156,14 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     listed.map(member).collect()
 }
 
-/// Whether the variables say anything about the server's number.
+/// Whether the variables say anything about the server id.
 pub fn names_my_id(variable: Variable<'_>) -> bool {
     ["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOO_SERVERS"].iter().any(|name| variable(name).is_some())
 }
 
-/// Returns the server's number, so that all pods of a StatefulSet can share one environment: the
-/// variable, or that of the line whose host has the name of this one, or that of the line at the
-/// place which the end of the name says: `zk-0` is the first one. The default is 1, as in the
-/// official image.
+/// Returns the server id: from its variable, from the `server.N` line with this host name, or from
+/// the pod's ordinal (`zk-0` takes the first line). So all pods of a StatefulSet can share one
+/// environment. The default is 1, as in the official image.
 pub fn my_id(variable: Variable<'_>, host: &str) -> String {
     if let Some(number) = variable("ZOO_MY_ID").or_else(|| variable("ZOO_SERVER_ID")) {
         return number;
@@ -184,8 +183,7 @@ pub fn my_id(variable: Variable<'_>, host: &str) -> String {
         Some((number, _)) => number.clone(),
         None => {
             eprintln!(
-                "ZOO_MY_ID is not set, and no line of ZOO_SERVERS has the host {host}: this \
-                 server takes the number 1"
+                "Using server id 1: ZOO_MY_ID is not set, and host {host} is not in ZOO_SERVERS"
             );
             "1".to_owned()
         }

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: oxkeeper
-description: An ensemble of Oxkeeper, which takes the place of Apache ZooKeeper
+description: Oxkeeper, a drop-in replacement for Apache ZooKeeper
 type: application
 version: 0.3.0
 appVersion: "0.3.0"

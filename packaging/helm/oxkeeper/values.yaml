@@ -1,7 +1,6 @@
-# docs/containers.md explains these values. values.schema.json refuses all others.
+# docs/reference/chart.md explains these values. values.schema.json rejects all others.
 
-# The number of servers: 3 survive the loss of one, and 5 the loss of two. Among 3, 4 and 5 it can be
-# changed in one step while clients write. Change other numbers by one at a time.
+# The number of servers: 3 survive the loss of one, and 5 the loss of two.
 members: 3
 
 # Helm hooks that tell the servers a new size before Kubernetes stops any pod. With auto, they are used if
@@ -15,7 +14,7 @@ sizeSignal:
 # How long a pod must be ready before a rollout continues.
 minReadySeconds: 0
 
-# The name of the StatefulSet and of the Service for clients. The release's name if empty.
+# The name of the StatefulSet and of the client Service. The release's name if empty.
 fullnameOverride: ""
 
 # With a domain such as cluster.local, the members have fully qualified names.
@@ -46,40 +45,40 @@ options: {}
 
 # Each Secret has tls.crt, tls.key and ca.crt, as cert-manager writes them. Renewals need no restart.
 tls:
-  # A port for clients with TLS, 3181.
+  # The secure client port, 3181.
   client:
     enabled: false
     existingSecret: ""
-    # Whether clients show a certificate: need, want or none. With none, ca.crt may be missing.
+    # Whether clients must present a certificate: need, want or none. With none, ca.crt may be missing.
     auth: need
-    # Closes the port without TLS.
+    # Closes the plaintext client port.
     only: false
   # TLS between the members.
   quorum:
     enabled: false
     existingSecret: ""
 
-# Logins with SASL (DIGEST-MD5). Lists of users and of passwords have commas, and the same order.
+# SASL authentication (DIGEST-MD5). Users and passwords are comma-separated lists in the same order.
 auth:
   client:
     enabled: false
     # It has the key server-password, and client-password if there is a clientUser.
     existingSecret: ""
     serverUsers: ""
-    # The login of zkCli.sh in the pods.
+    # The user of zkCli.sh and `oxkeeper cli` inside the pods.
     clientUser: ""
-    # With false, clients without a login are served too, as far as ACLs allow.
+    # With false, unauthenticated clients are served too, as far as ACLs allow.
     required: true
   quorum:
     enabled: false
     # It has the keys quorum-server-password and quorum-learner-password.
     existingSecret: ""
-    # Who may log in to a member. The learnerUser if empty.
+    # The users that a member accepts. The learnerUser if empty.
     serverUsers: ""
-    # How a member logs in to the others.
+    # The user as which a member authenticates to its peers.
     learnerUser: member
 
-# The whole tree is in memory: a limit that is too low ends the server.
+# The whole tree is in memory: with too low a limit, the server is OOM-killed.
 resources:
   requests:
     cpu: 100m
@@ -94,13 +93,13 @@ spread:
 # auto is true on OpenShift.
 arbitraryUser: auto
 
-# The Service for clients.
+# The client Service.
 service:
   type: ClusterIP
   annotations: {}
 
-# Only members reach the ports between members. The lists say who else reaches the ports for clients and
-# for metrics, in the form of a NetworkPolicy's `from`. An empty list admits everybody.
+# Restricts the quorum and election ports to the members, and the admin port to the backup pods. The lists
+# restrict the client and metrics ports, in the form of a NetworkPolicy's `from`. An empty list allows all.
 networkPolicy:
   enabled: true
   clients: []

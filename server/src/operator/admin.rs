@@ -1,8 +1,9 @@
-//! The AdminServer: answers HTTP requests from the state of the running server.
+//! The AdminServer: routes HTTP requests for ZooKeeper's commands, the probes, the metrics and the
+//! web console.
 //!
-//! It listens from the beginning of a start to the end of a stop. In between,
-//! [`AdminServer::attach`] connects it with the server. `admin::responses` prints the answers,
-//! [`console`] has the console page. [`guard`] decides who may ask for what.
+//! It listens before the database is loaded and until shutdown completes, so that probes get a
+//! response throughout. [`AdminServer::attach`] connects it to the running server. [`guard`]
+//! authorises requests.
 
 mod answers;
 mod beans;
@@ -67,7 +68,7 @@ pub struct AdminServer {
     /// Counts calls of [`Self::attach`]. A restore waits for the next one.
     attachments: Mutex<u64>,
     attached_again: Condvar,
-    /// Lets one answer at a time be printed: a long one needs much memory.
+    /// Serialises the rendering of responses, since a large one needs much memory.
     turn: Mutex<()>,
     snapshots: Mutex<RateLimiter>,
     restores: Mutex<RateLimiter>,
@@ -106,7 +107,7 @@ impl AdminServer {
         let Some(admin) = &config.operator.admin else { return Ok(None) };
         let tls = https::of_admin_server(config, admin)?;
         let outcome = match config.ensemble {
-            Some(_) => "This member runs without an AdminServer",
+            Some(_) => "Continuing without an AdminServer",
             None => "Unable to start AdminServer, exiting abnormally",
         };
         let config = admin;
@@ -115,8 +116,7 @@ impl AdminServer {
             exit_code: EXIT_ADMIN_SERVER,
             message: format!(
                 "{outcome}: Problem starting AdminServer on address {shown}, port {} and command \
-                 URL {}: {error} (admin.serverPort sets another port, admin.enableServer=false \
-                 does without)",
+                 URL {}: {error} (change admin.serverPort, or set admin.enableServer=false)",
                 config.port, config.command_url
             ),
         };
@@ -155,7 +155,7 @@ impl AdminServer {
                 || format!("localhost:{port}"),
                 |address| SocketAddr::new(address, port).to_string(),
             );
-            info!("The console is at {scheme}://{address}/");
+            info!("Web console available at {scheme}://{address}/");
         }
         Ok(Some(server))
     }
@@ -200,7 +200,7 @@ impl AdminServer {
         if command.is_posted() != (request.method == "POST") {
             // Here, too, Java fails with a null pointer.
             let wanted = if command.is_posted() { "POST" } else { "GET, HEAD" };
-            return refuse(405, &format!("{name} is asked with {wanted}")).with("Allow", wanted);
+            return refuse(405, &format!("{name} requires method {wanted}")).with("Allow", wanted);
         }
         let action = match (command.is_guarded(), command.acts()) {
             (true, _) => Action::Guarded,
@@ -361,10 +361,9 @@ const RESTORE_TIME: Duration = Duration::from_secs(3600);
 
 /// A single restored member would have a history that the others do not have, or would be
 /// synchronised again.
-const RESTORE_BY_HAND: &str = "Members of an ensemble are restored together, and at a start only: \
-                               stop all of them, move log.* and snapshot.* out of version-2 on \
-                               each (the epoch files stay), run `oxkeeper restore --member --from \
-                               BACKUP --to DATADIR` on each, start them (docs/backup.md)";
+const RESTORE_BY_HAND: &str = "A running ensemble member cannot be restored. Stop all members, \
+                               run `oxkeeper restore --from BACKUP --config zoo.cfg --move-aside` \
+                               on each, then start them (docs/operate/backup.md)";
 
 impl Handler for AdminServer {
     fn takes_plain(&self) {
@@ -428,15 +427,15 @@ impl Handler for AdminServer {
                 request,
                 body,
             ),
-            _ => Response::failure(404, "There is nothing here."),
+            _ => Response::failure(404, "Not found."),
         }
     }
 }
 
-/// A longer turn of a reactor fails `/livez`. The watchdog of the systemd unit waits as long.
+/// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
+/// the same timeout.
 const LONGEST_TURN_MS: u64 = 30_000;
-/// Within this time a server moves the leader once, and changes the level of its log
-/// [`MOST_LEVEL_CHANGES`] times.
+/// The rate limit window: one leadership transfer and [`MOST_LEVEL_CHANGES`] log level changes.
 const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
 const MOST_LEVEL_CHANGES: usize = 5;
 const PLAIN: &str = "text/plain;charset=utf-8";
@@ -455,7 +454,7 @@ fn list(commands: &str) -> Response {
     Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
 }
 
-/// Returns whether the server is well, also before one is attached.
+/// Returns the server's health, which is "starting" until it is attached.
 fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
     match attached {
         Some(attached) => {
@@ -469,21 +468,19 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
     }
 }
 
-/// Answers `/livez`, whether a restart is needless. It takes no lock, so it answers while the core
-/// is stuck, too.
+/// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
 fn liveness(attached: Option<&Attached>) -> Response {
     match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher)) {
         ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
         turn_ms => Response::text(
             503,
             PLAIN,
-            format!("a reactor has taken no turn for {} s\n", turn_ms / 1000),
+            format!("a client I/O thread has been stalled for {} s\n", turn_ms / 1000),
         ),
     }
 }
 
-/// Answers `/readyz`, whether requests are answered, and `/quorumz`, whether a quorum carries out
-/// writes.
+/// Answers `/readyz` (requests are served) or `/quorumz` (a quorum commits writes).
 fn probe(health: &Health, needs_quorum: bool) -> Response {
     let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
     let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
@@ -494,7 +491,7 @@ fn probe(health: &Health, needs_quorum: bool) -> Response {
 fn metrics(attached: Option<&Attached>, request: &Request) -> Response {
     match attached {
         Some(attached) if attached.services.config.operator.metrics == MetricsProvider::Null => {
-            Response::failure(404, "The metrics are off: see metricsProvider.className.")
+            Response::failure(404, "Metrics are disabled by metricsProvider.className.")
         }
         Some(attached) => metrics_page::print(attached.views.families(true), request),
         None => metrics_page::print(prometheus::process(), request),
@@ -515,11 +512,11 @@ fn refuse(status: u16, error: &str) -> Response {
 
 /// The operations that ZooKeeper does not have.
 impl AdminServer {
-    /// Answers with the level of the log. POST changes it until the server ends.
+    /// Returns the log level. POST changes it until the server exits.
     fn log_level(&self, attached: Option<&Attached>, request: &Request) -> Response {
         let change = |_: &Attached| {
             if !self.config.log_level_enabled {
-                return Err((403, "this is off: oxkeeper.admin.logLevel.enabled=false"));
+                return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
             }
             let level = request
                 .parameters::<LogLevelQuery>()
@@ -530,19 +527,16 @@ impl AdminServer {
             let level = level.map_err(|_| {
                 (
                     400,
-                    "level is off, error, warn, info, debug or trace, or empty for that of the \
-                     start",
+                    "level must be off, error, warn, info, debug or trace, or empty to restore \
+                     the startup level",
                 )
             })?;
             if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
-                return Err((429, "the level has been changed too often: try again in 10 s"));
+                return Err((429, "too many log level changes: try again in 10 s"));
             }
             oxkeeper_monitor::logging::set_level(level);
-            let text = format!(
-                "The level of the log is {} now, as {} asked",
-                log::max_level(),
-                request.peer
-            );
+            let text =
+                format!("Log level set to {}, requested by {}", log::max_level(), request.peer);
             oxkeeper_monitor::logging::always(log::Level::Info, module_path!(), &text);
             Ok(())
         };
@@ -557,27 +551,27 @@ impl AdminServer {
         answer(outcome.map(|()| LogLevel { level }))
     }
 
-    /// Lets another server lead if this one does, and this one otherwise.
+    /// Transfers leadership away from this server if it leads, and to this server otherwise.
     fn move_leader(&self, attached: Option<&Attached>, request: &Request) -> Response {
         if request.method != "POST" {
-            return refuse(405, "the leader is moved with POST").with("Allow", "POST");
+            return refuse(405, "leadership transfer requires POST").with("Allow", "POST");
         }
         let change = |attached: &Attached| {
             if !self.config.move_leader_enabled {
-                return Err((403, "this is off: oxkeeper.admin.moveLeader.enabled=false"));
+                return Err((403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
             }
             let mut moves = unpoisoned(self.moves.lock());
             if !moves.allow(Instant::now()) {
-                return Err((429, "this server has just moved the leader: try again in 10 s"));
+                return Err((429, "too many leadership transfers: try again in 10 s"));
             }
             let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
-            info!("The leader is to move, as {} asked", request.peer);
+            info!("Leadership transfer requested by {}", request.peer);
             if !hand_over::ask(&attached.dispatcher, wish) {
                 moves.take_back();
                 return Err((
                     409,
-                    "there is no leader, or a member does not understand this: it runs ZooKeeper \
-                     or an Oxkeeper without hand-over",
+                    "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
+                     or an Oxkeeper version without leadership transfer",
                 ));
             }
             Ok(if wish == Wish::Lead { "this server" } else { "another server" })
@@ -591,13 +585,13 @@ impl AdminServer {
 /// Closes a connection or ends a session.
 fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Response {
     if request.method != "POST" {
-        return refuse(405, "a client is stopped with POST").with("Allow", "POST");
+        return refuse(405, "closing a connection or session requires POST").with("Allow", "POST");
     }
     let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
     let mut ids = Vec::new();
     let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
         |(status, error)| {
-            let remedy = "this needs the login of a user with the permission ADMIN on /";
+            let remedy = "authenticate as a user with ADMIN permission on /";
             on_call::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
         },
     );
@@ -619,7 +613,7 @@ fn one_line(outcome: Result<impl Serialize, on_call::Refusal>) -> Response {
     }
 }
 
-/// Makes a change for a user who may, and writes each attempt to the audit log.
+/// Authorises and runs an operation, and writes each attempt to the audit log.
 fn operate<T>(
     attached: Option<&Attached>,
     request: &Request,

@@ -48,7 +48,7 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- end -}}
 {{- end }}
 
-{{- /* Merges a list of maps into one of strings. The last of equal keys counts. */ -}}
+{{- /* Merges a list of maps into one of strings. The last value of a key wins. */ -}}
 {{- define "oxkeeper.strings" -}}
 {{- $strings := dict -}}
 {{- range . -}}
@@ -66,7 +66,7 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- $labels := include "oxkeeper.strings" (list .root.Values.commonLabels .labels) | fromYaml -}}
 {{- range $key, $value := include "oxkeeper.selector" .root | fromYaml -}}
   {{- if and (hasKey $labels $key) (ne (get $labels $key) $value) -}}
-    {{- fail (printf "the label %s selects the members and cannot be changed; remove it from the values" $key) -}}
+    {{- fail (printf "the label %s is part of the pod selector and cannot be changed; remove it from the values" $key) -}}
   {{- end -}}
   {{- $_ := set $labels $key $value -}}
 {{- end -}}

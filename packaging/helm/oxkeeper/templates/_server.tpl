@@ -1,4 +1,4 @@
-{{- /* What the server is told: members, options, ports, Secrets and variables. */ -}}
+{{- /* The server configuration: members, options, ports, Secrets and variables. */ -}}
 
 {{- /* A line for each member; each finds its own by the name of its pod. */ -}}
 {{- define "oxkeeper.servers" -}}
@@ -60,7 +60,7 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
     {{- $_ := set $options "secureClientPort" "3181" -}}
     {{- $_ := set $options "ssl.clientAuth" (.auth | default "need") -}}
   {{- else if .only -}}
-    {{- fail "tls.client.only leaves no port for clients; set tls.client.enabled=true" -}}
+    {{- fail "tls.client.only leaves no client port; set tls.client.enabled=true" -}}
   {{- end -}}
 {{- end -}}
 {{- if ((.Values.tls).quorum).enabled }}{{ $_ := set $options "sslQuorum" "true" }}{{ end -}}
@@ -90,7 +90,7 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
 {{- end }}
 {{- end }}
 
-{{- /* The ports for clients by their names, in JSON. */ -}}
+{{- /* The client ports by name, in JSON. */ -}}
 {{- define "oxkeeper.clientPorts" -}}
 {{- $ports := dict -}}
 {{- if not ((.Values.tls).client).only }}{{ $_ := set $ports "client" 2181 }}{{ end -}}
@@ -98,17 +98,17 @@ server.{{ add1 $index }}={{ $name }}-{{ $index }}.{{ $domain }}:2888:3888{{ if n
 {{- toJson $ports -}}
 {{- end }}
 
-{{- /* The fields of a probe behind its path. The kubelet checks no certificate, and has none to show. */ -}}
+{{- /* The fields of a probe other than its path. The kubelet neither verifies nor presents a certificate. */ -}}
 {{- define "oxkeeper.probe" -}}
 {{- $options := include "oxkeeper.options" . | fromJson -}}
 {{- $isHttps := eq (get $options "admin.forceHttps" | lower) "true" -}}
 {{- range $option, $pattern := dict "admin.enableServer" "^false$" "admin.serverAddress" "^(localhost$|127\\.|::1$)" -}}
   {{- if regexMatch $pattern (get $options $option | lower) -}}
-    {{- fail (printf "options.%s keeps the probes from the AdminServer; remove it. The NetworkPolicy closes that port to other pods" $option) -}}
+    {{- fail (printf "options.%s makes the AdminServer unreachable for the probes; remove it. The NetworkPolicy closes that port to other pods" $option) -}}
   {{- end -}}
 {{- end -}}
 {{- if and $isHttps (eq (get $options "admin.needClientAuth" | lower) "true") -}}
-  {{- fail "options.admin.needClientAuth: the probes have no certificate; remove it, or use admin.portUnification in place of admin.forceHttps" -}}
+  {{- fail "options.admin.needClientAuth: the probes have no client certificate; remove it, or use admin.portUnification in place of admin.forceHttps" -}}
 {{- end -}}
 port: admin{{ if $isHttps }}, scheme: HTTPS{{ end }}
 {{- end }}

@@ -19,7 +19,7 @@ spec:
   {{- with int .Values.minReadySeconds }}
   minReadySeconds: {{ . }}
   {{- end }}
-  # No member is ready before a majority runs, so none may wait for the one before it.
+  # No pod is ready without a quorum, so the pods must start in parallel.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -69,7 +69,7 @@ spec:
             - { name: admin, containerPort: {{ get $options "admin.serverPort" | default 8080 }} }
             - { name: metrics, containerPort: {{ get $options "metricsProvider.httpPort" }} }
           {{- $probe := include "oxkeeper.probe" . }}
-          # Ten minutes to read a large tree.
+          # Allows ten minutes to load a large tree.
           startupProbe:
             httpGet: { path: /livez, {{ $probe }} }
             periodSeconds: 2
@@ -106,7 +106,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       volumes:
-        # zoo.cfg is written anew for each pod, so that a changed variable counts.
+        # zoo.cfg is regenerated for each pod, so that changed variables take effect.
         - { name: conf, emptyDir: {} }
         {{- range $volume, $secret := $secrets }}
         - { name: {{ $volume }}, secret: { secretName: {{ quote $secret }} } }
@@ -125,7 +125,7 @@ spec:
             readOnly: true
         {{- end }}
         {{- range concat (.Values.extraVolumes | default list) ((.Values.pod).volumes | default list) }}
-        {{- if has .name $taken }}{{ fail (printf "there is a volume %s already; give yours another name" .name) }}{{ end }}
+        {{- if has .name $taken }}{{ fail (printf "volume %s already exists; rename yours" .name) }}{{ end }}
         {{- $taken = append $taken .name }}
         {{- toYaml (list .) | nindent 8 }}
         {{- end }}

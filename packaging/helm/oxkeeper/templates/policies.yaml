@@ -1,4 +1,4 @@
-# Drains of nodes stop one member at a time.
+# Node drains evict one member at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -12,7 +12,8 @@ spec:
 {{- if ne (toString (.Values.networkPolicy).enabled) "false" }}
 {{- $members := dict "podSelector" (dict "matchLabels" (include "oxkeeper.selector" . | fromYaml)) }}
 ---
-# Whoever reaches the ports 2888 and 3888 can join as a server. Probes and `kubectl port-forward` reach 8080 all the same.
+# Without quorum authentication, anyone who reaches ports 2888 and 3888 can join as a server.
+# This policy does not affect probes or `kubectl port-forward`.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
 {{- $ports := include "oxkeeper.clientPorts" . | fromJson -}}
-# Names of the members. They look for each other before they are ready.
+# DNS names of the members, which must resolve before the pods are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -18,7 +18,7 @@ spec:
     - { name: election, port: 3888 }
     - { name: metrics, port: 7000, targetPort: metrics }
 ---
-# For clients: leads to the members that serve.
+# Routes clients to the ready members.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,8 +1,8 @@
-//! Who may ask the AdminServer for what.
+//! Authentication and authorisation for the AdminServer.
 //!
-//! Our own routes below `/api/` serve only callers whom a port for clients would serve
-//! ([`caller`]). ZooKeeper's commands keep its rules. Neither serves a page of another site
-//! ([`check_site`]).
+//! Routes under `/api/` admit only callers whom a client port would admit ([`caller`]), so HTTP
+//! cannot bypass client authentication. ZooKeeper's commands keep ZooKeeper's rules. [`check_site`]
+//! protects both against cross-site request forgery and DNS rebinding.
 
 use super::Attached;
 use crate::operator::https;
@@ -23,8 +23,7 @@ const NO_LOGIN: Refusal = (401, "Auth info is missing for the command");
 const WRONG_LOGIN: Refusal = (401, "Not authenticated");
 const NOT_PERMITTED: Refusal = (403, "Not authorized");
 
-/// Returns the identities that a field `Authorization: scheme data` proves; `None` if it proves
-/// none.
+/// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
 fn login(attached: &Attached, request: &Request, proof: &str) -> Option<Vec<Identity>> {
     let (scheme, data) =
         proof.split_once(' ').map_or((proof, None), |(scheme, data)| (scheme, Some(data)));
@@ -42,11 +41,11 @@ fn login(attached: &Attached, request: &Request, proof: &str) -> Option<Vec<Iden
     (is_ok && !ids.is_empty()).then_some(ids)
 }
 
-/// Returns the identities that the caller would have on a port for clients: its address, its
-/// certificate and its login.
+/// Returns the identities that the caller would have on a client port: its address, its
+/// certificate and its credentials.
 ///
 /// # Errors
-/// The login is wrong, or no port for clients would serve this caller.
+/// Authentication fails, or no client port would serve this caller.
 pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let (services, peer) = (&attached.services, request.peer.ip());
     let config = &services.config;
@@ -66,18 +65,18 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
     let by_secure_port =
         config.security.secure_client_address.is_some_and(|address| reaches(address.ip()));
     if !by_plain_port && !by_secure_port {
-        return Err((403, "This server has no port for clients that your address could reach."));
+        return Err((403, "Access denied: no client port is reachable from your address."));
     }
     if !by_plain_port && needs_certificate && certified.is_none() {
         return Err((
             403,
-            "Clients need a certificate here. Show yours: the AdminServer asks for it with \
+            "A client certificate is required. The AdminServer requests it only with \
              admin.needClientAuth=true.",
         ));
     }
     let proof = request.field("authorization");
     let proven = proof
-        .map(|proof| login(attached, request, proof).ok_or((401, "That login is not accepted.")))
+        .map(|proof| login(attached, request, proof).ok_or((401, "Authentication failed.")))
         .transpose()?;
     let mut ids = vec![Identity::ip(peer)];
     certified
@@ -88,12 +87,11 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
     match &services.schemes {
         schemes if schemes.admits(&ids) => Ok(ids),
         schemes if schemes.enforces("digest") => {
-            Err((401, "Log in first: this server serves only clients that have."))
+            Err((401, "Authentication is required on this server."))
         }
         _ => Err((
             403,
-            "This server serves only clients with a login by SASL or a certificate. Use `oxkeeper \
-             cli`.",
+            "This server requires SASL or certificate authentication. Use `oxkeeper cli`.",
         )),
     }
 }
@@ -111,11 +109,11 @@ pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Re
     has_on_root(attached, &ids, &EVERY_PERMISSION, false)
 }
 
-/// Checks the user who moves the leader or sets the level of the log. The identities of the login
-/// are left in `ids`, also after a refusal.
+/// Authorises a leadership transfer or a log level change. `ids` receives the authenticated
+/// identities even after a refusal, for the audit log.
 ///
 /// # Errors
-/// The user lacks a permission on `/`, or is neither the super user nor one whom a port for clients
+/// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
 /// would serve.
 pub fn admit_operator(
     attached: &Attached,
@@ -144,7 +142,7 @@ pub fn admit_with(
     has_on_root(attached, ids, permissions, is_only_address(ids))
 }
 
-/// Returns whether a login proves nothing but the address, which every caller has.
+/// Returns whether authentication proves nothing but the address, which every caller has.
 fn is_only_address(ids: &[Identity]) -> bool {
     ids.iter().all(|identity| &*identity.scheme == "ip")
 }
@@ -214,11 +212,7 @@ pub fn check_site(
     let is_other_host = knows_its_names
         && request.field("host").is_some_and(|host| !is_own_host(config, own_host, host));
     if is_other_host && (is_browser || request.path.starts_with("/api/")) {
-        return Err((
-            403,
-            "This server does not know the name under which it was asked: add it to \
-             oxkeeper.admin.hostNames",
-        ));
+        return Err((403, "Host header not allowed: add the name to oxkeeper.admin.hostNames"));
     }
     let source = request.field("origin").or_else(|| request.field("referer"));
     let is_foreign = match (request.field("sec-fetch-site"), source) {
@@ -234,16 +228,13 @@ pub fn check_site(
         (None, None) => is_browser && action == Action::Change,
     };
     if is_foreign {
-        Err((
-            403,
-            "A page of another site may not ask for this. Use curl, or a link of this server",
-        ))
+        Err((403, "Cross-site request rejected. Use curl, or a link on this server's own pages"))
     } else {
         Ok(())
     }
 }
 
-/// Returns whether no other site can have the name in a field `Host`.
+/// Returns whether a `Host` header is safe from DNS rebinding.
 fn is_own_host(config: &AdminConfig, own_host: &str, field: &str) -> bool {
     let host = field.split(':').next().unwrap_or(field).trim_end_matches('.');
     let mut names = ["localhost", own_host, own_host.split('.').next().unwrap_or(own_host)]
