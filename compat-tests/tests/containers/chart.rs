@@ -39,6 +39,9 @@ fn helm_refuses_wrong_values_by_name() {
         ("podLabels.app\\.kubernetes\\.io/name=x", &["app.kubernetes.io/name"]),
         ("extraEnvVars[0].name=ZOO_CFG_EXTRA", &["the value options"]),
         ("extraVolumes[0].name=conf", &["volume conf"]),
+        ("backup.enabled=true", &["backup.existingClaim"]),
+        ("backup.enabled=true,options.enforce.auth.enabled=true", &["backup.existingSecret"]),
+        ("restore.snapshot=latest,restore.existingClaim=c", &["members=1"]),
     ] {
         let complaint = template(&chart(), &["--set", values]).expect_err(values);
         assert!(named.iter().all(|name| complaint.contains(name)), "{values}: {complaint}");
@@ -139,6 +142,48 @@ fn helm_keeps_a_list_of_members_that_the_options_add_to() {
     let manifests = Manifests::render("options: {server.9: 'far:2888:3888:observer'}", &[]);
     let options = manifests.variables()["ZOO_CFG_EXTRA"];
     assert!(options.contains("server.9=far") && !options.contains("autoReconfig"), "{options}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn helm_admits_job_pods_only_to_their_ports() {
+    let values = "
+members: 5
+sizeSignal: {enabled: true}
+backup: {enabled: true, existingClaim: backups}
+networkPolicy: {metrics: [{namespaceSelector: {}}]}
+commonLabels: {app.kubernetes.io/name: oxkeeper}
+pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
+";
+    let manifests = Manifests::render(values, &[]);
+    assert_eq!(manifests.object("ConfigMap")["data"]["size"], "5");
+    assert!(manifests.variables()["ZOO_CFG_EXTRA"].contains("ensembleSizeFile=/ensemble/size"));
+    let backup = &manifests.object("CronJob")["spec"]["jobTemplate"];
+    for (job, name, port) in
+        [(backup, "backup", "admin"), (manifests.object("Job"), "resize", "metrics")]
+    {
+        let pod = &job["spec"]["template"];
+        assert_eq!(names(&pod["spec"]["containers"]), [name]);
+        assert_eq!(names(&pod["spec"]["imagePullSecrets"]), ["registry"]);
+        let selects = |labels: &Value| {
+            let has = |(key, value): (&String, &Value)| pod["metadata"]["labels"][key] == *value;
+            labels.as_object().is_some_and(|labels| labels.iter().all(has))
+        };
+        for selector in manifests.0.iter().map(|object| &object["spec"]["selector"]) {
+            assert!(!selects(selector) && !selects(&selector["matchLabels"]), "{selector}");
+        }
+        let admits = |rule: &&Value| {
+            items(&rule["from"]).iter().any(|peer| selects(&peer["podSelector"]["matchLabels"]))
+        };
+        let rules = items(&manifests.object("NetworkPolicy")["spec"]["ingress"]);
+        let ports: Vec<_> = rules.iter().filter(admits).map(|rule| &rule["ports"]).collect();
+        assert_eq!(ports, [&json!([{"port": port}])]);
+    }
+    for value in ["image.tag=0.2.0-debug", "options.reconfigEnabled=false"] {
+        let arguments = ["--set", "sizeSignal.enabled=true", "--set", value];
+        let rendered = template(&chart(), &arguments).expect(value);
+        assert!(!rendered.contains("helm.sh/hook") && !rendered.contains("/ensemble"), "{value}");
+    }
 }
 
 /// As a subchart, and with the defaults of 0.1.0 in place of its own, as `--reuse-values` has it.

@@ -16,6 +16,7 @@ use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_program};
 use oxkeeper_testkit::{ChildGuard, Wait};
+use serde_json::Value;
 
 use crate::helm::{Manifests, RELEASE, items, put, text};
 use crate::must;
@@ -128,8 +129,8 @@ impl Cluster {
             }
             self.await_probe(ordinal, "readinessProbe");
             let health = self.get(ordinal, "admin", "/api/health").expect("an answer");
-            let health: serde_json::Value = serde_json::from_str(&health).expect("JSON");
-            let is_listed = |one: &serde_json::Value| one["sid"].as_u64() <= Some(replicas as u64);
+            let health: Value = serde_json::from_str(&health).expect("JSON");
+            let is_listed = |one: &Value| one["sid"].as_u64() <= Some(replicas as u64);
             assert!(items(&health["members"]).iter().all(is_listed), "ready too early: {health}");
         }
         assert!(ending.is_empty(), "the template has the list of members");
@@ -139,6 +140,9 @@ impl Cluster {
         let volumes = items(&manifests.pod()["volumes"]);
         for volume in volumes.iter().filter(|volume| volume["emptyDir"].is_object()) {
             let _ = fs::remove_dir_all(self.volume(text(&volume["name"]), ordinal));
+        }
+        for container in items(&manifests.pod()["initContainers"]) {
+            self.run_to_completion(ordinal, manifests, manifests.pod(), container);
         }
         let container = manifests.container();
         assert!(container["command"].is_null() && container["args"].is_null());
@@ -150,6 +154,23 @@ impl Cluster {
             ChildGuard::spawn(command.stdout(log.try_clone().expect("a file")).stderr(log));
         self.pods.insert(ordinal, Pod { manifests: manifests.clone(), process });
         self.publish_names();
+    }
+
+    /// Runs the container of a Job, in the network namespace of the last pod.
+    pub fn run_job(&self, manifests: &Manifests, job: &Value) {
+        let pod = &job["spec"]["template"]["spec"];
+        self.run_to_completion(MOST_PODS - 1, manifests, pod, &pod["containers"][0]);
+    }
+
+    fn run_to_completion(
+        &self,
+        ordinal: usize,
+        manifests: &Manifests,
+        pod: &Value,
+        container: &Value,
+    ) {
+        let words = items(&container["command"]).iter().chain(items(&container["args"]));
+        must(self.enter(ordinal, manifests, pod, container).args(words.map(text)));
     }
 
     /// Sends SIGTERM to all these pods at once, and waits for their end.
@@ -231,17 +252,30 @@ impl Cluster {
     }
 
     fn command(&self, ordinal: usize, manifests: &Manifests, words: &[&str]) -> Command {
+        let mut command = self.enter(ordinal, manifests, manifests.pod(), manifests.container());
+        command.args(words).envs(manifests.variables());
+        command
+    }
+
+    /// Returns a command that runs its further arguments with a container's user and mounts.
+    fn enter(
+        &self,
+        ordinal: usize,
+        manifests: &Manifests,
+        pod: &Value,
+        container: &Value,
+    ) -> Command {
         let id = |field: &str, otherwise: u32| {
-            manifests.pod()["securityContext"][field].as_u64().map_or(otherwise, |id| id as u32)
+            pod["securityContext"][field].as_u64().map_or(otherwise, |id| id as u32)
         };
         let volumes_group = id("fsGroup", ASSIGNED_ID);
         let image = self.directory.path.join("image");
         let namespace = self.network.site().namespaces[ordinal].clone().expect("a namespace");
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespace, "sh", "-ec", MOUNT_AND_RUN]).arg(&image);
-        for mount in items(&manifests.container()["volumeMounts"]) {
-            let is_named = |one: &&serde_json::Value| one["name"] == mount["name"];
-            let volume = items(&manifests.pod()["volumes"]).iter().find(is_named);
+        for mount in items(&container["volumeMounts"]) {
+            let is_named = |one: &&Value| one["name"] == mount["name"];
+            let volume = items(&pod["volumes"]).iter().find(is_named);
             let claims = items(&manifests.set()["volumeClaimTemplates"]).iter();
             let claim = claims.map(|claim| &claim["metadata"]).find(is_named);
             assert!(volume.is_some() != claim.is_some(), "{mount} has not exactly one volume");
@@ -249,7 +283,11 @@ impl Cluster {
             let source = match volume.and_then(|volume| volume["secret"]["secretName"].as_str()) {
                 Some(secret) => self.directory.path.join("secrets").join(secret).join(part),
                 None => {
-                    let source = self.volume(text(&mount["name"]), ordinal).join(part);
+                    let shared =
+                        volume.and_then(|it| it["persistentVolumeClaim"]["claimName"].as_str());
+                    let own = self.volume(text(&mount["name"]), ordinal);
+                    let source =
+                        shared.map_or(own, |claim| self.directory.path.join(claim)).join(part);
                     fs::create_dir_all(&source).expect("writable");
                     chown(&source, None, Some(volumes_group)).expect("root");
                     fs::set_permissions(&source, Permissions::from_mode(0o2775)).expect("root");
@@ -264,11 +302,12 @@ impl Cluster {
             id("runAsUser", ASSIGNED_ID),
             id("runAsGroup", 0)
         ));
-        command.arg(image).args(words).stdin(Stdio::null());
+        command.arg(image).stdin(Stdio::null());
         command.env_clear().env("PATH", "/usr/bin:/bin:/usr/sbin:/sbin");
         // Each start reads the unused part of the last log, which is 64 MB by default.
         command.env("ZOO_PRE_ALLOC_SIZE", "256");
-        command.env("HOSTNAME", format!("{RELEASE}-{ordinal}")).envs(manifests.variables());
+        command.env("HOSTNAME", format!("{RELEASE}-{ordinal}"));
+        command.env("ZOO_CONF_DIR", "/conf").env("ZOO_DATA_DIR", "/data");
         command
     }
 }

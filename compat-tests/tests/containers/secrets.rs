@@ -55,6 +55,7 @@ fn cluster_with_secrets() -> Cluster {
     let passwords = [
         ("server-password", "won\"der,secret"),
         ("client-password", "secret\n"),
+        ("backup-credentials", "backup:secret\n"),
         ("quorum-server-password", "among-us\n"),
         ("quorum-learner-password", "among-us\n"),
     ];
@@ -78,16 +79,11 @@ fn await_certificates(cluster: &Cluster, key: usize) {
 
 /// Asks who the client in the first pod is, over TLS with the Secret's own files.
 fn who_over_tls(cluster: &Cluster) -> String {
-    let words = "zkCli.sh -Dzookeeper.client.secure=true \
-                 -Dzookeeper.ssl.trustStore.location=/secrets/tls-client/ca.crt \
-                 -Dzookeeper.ssl.keyStore.location=/secrets/tls-client/tls.crt \
-                 -Dzookeeper.ssl.keyStore.keyLocation=/secrets/tls-client/tls.key \
-                 -server oxkeeper-1.oxkeeper-members:3181 whoami";
-    cluster.exec(0, &words.split(' ').collect::<Vec<_>>())
+    cluster.exec(0, &["zkCli.sh", "-server", "oxkeeper-1.oxkeeper-members:3181", "whoami"])
 }
 
 fn who_without_login(cluster: &Cluster) -> String {
-    cluster.exec(0, &["oxkeeper", "cli", "ls", "/"])
+    cluster.exec(0, &["oxkeeper", "cli", "-Dzookeeper.sasl.client=false", "ls", "/"])
 }
 
 #[test]
@@ -96,6 +92,7 @@ fn helm_protects_pods_with_secrets() {
     let cases: Vec<(String, fn())> = vec![
         ("renewal".to_owned(), renew_under_an_arbitrary_user),
         ("running release".to_owned(), protect_a_running_release),
+        ("backup and restore".to_owned(), back_up_and_restore),
     ];
     run_fixed_cases("secrets", cases, &["renewal"], |_, case| case());
 }
@@ -136,7 +133,7 @@ fn renew_under_an_arbitrary_user() {
     assert!(has_logs("data-log", "version-2") && !has_logs("data", "data/version-2"));
 }
 
-/// The steps are those of docs/containers.md.
+/// The steps are those of docs/operate/kubernetes.md.
 fn protect_a_running_release() {
     let steps = [
         "options.portUnification=true,options.sslQuorum=false,auth.client.required=false,\
@@ -162,5 +159,36 @@ fn protect_a_running_release() {
     assert!(who.contains("sasl: bob") && !who.contains("x509"), "{who}");
     for ordinal in cluster.ordinals() {
         assert!(TcpStream::connect(cluster.address(ordinal, 2181)).is_err(), "pod {ordinal}");
+    }
+}
+
+/// The release has only a secure client port, so the tools in the pods need TLS and SASL.
+fn back_up_and_restore() {
+    let values = "tls.client.only=true,storage.log.enabled=true,backup.enabled=true,\
+                  backup.existingClaim=backups,backup.existingSecret=passwords";
+    let render = |more| Manifests::render(PROTECTED, &["--set", values, "--set", more]);
+    let (three, restoring) = (render("members=3"), render("members=1,restore.snapshot=latest"));
+    let expect = |cluster: &Cluster, ordinal, line: &str, part: &str| {
+        let output = cluster.exec(ordinal, &line.split(' ').collect::<Vec<_>>());
+        assert!(output.contains(part) && !output.contains("PROBLEM"), "{line}: {output}");
+    };
+    let mut cluster = cluster_with_secrets();
+    cluster.apply(&three, |_| ());
+    expect(&cluster, 0, "oxkeeper preflight /conf/zoo.cfg", "leader");
+    expect(&cluster, 0, "oxkeeper status --cluster", "leader");
+    expect(&cluster, 0, "oxkeeper cli create /kept", "Created");
+    cluster.run_job(&three, &three.object("CronJob")["spec"]["jobTemplate"]);
+    expect(&cluster, 0, "oxkeeper cli create /lost", "Created");
+    cluster.delete(&[0, 1, 2]);
+    for (volume, ordinal) in (0..3).flat_map(|at| [("data", at), ("data-log", at)]) {
+        fs::remove_dir_all(cluster.volume(volume, ordinal)).expect("a volume");
+    }
+    cluster.apply(&restoring, |_| ());
+    expect(&cluster, 0, "oxkeeper cli create /newer", "Created");
+    cluster.kill(0);
+    cluster.apply(&restoring, |_| ());
+    cluster.apply(&three, |_| ());
+    for ordinal in 0..3 {
+        expect(&cluster, ordinal, "oxkeeper cli ls /", "[kept, newer, zookeeper]");
     }
 }
