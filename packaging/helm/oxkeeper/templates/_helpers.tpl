@@ -20,6 +20,20 @@ app.kubernetes.io/name: oxkeeper
 app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- end }}
 
+{{- define "oxkeeper.tag" -}}
+{{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}
+{{- end }}
+
+{{- /* "true" or "false": whether the image is 0.3.0 or later. Empty if its tag is not a version. */ -}}
+{{- define "oxkeeper.isRecentImage" -}}
+{{- with regexFind "^v?(0|[1-9][0-9]*)\\.(0|[1-9][0-9]*)" (include "oxkeeper.tag" .) }}{{ semverCompare ">=0.3" . }}{{ end -}}
+{{- end }}
+
+{{- /* The DNS name of the headless Service. */ -}}
+{{- define "oxkeeper.domain" -}}
+{{ include "oxkeeper.name" . }}-members{{ with .Values.clusterDomain }}.{{ $.Release.Namespace }}.svc.{{ . }}{{ end }}
+{{- end }}
+
 {{- /* A string, number or boolean as text. Takes its name for messages, and the value. */ -}}
 {{- define "oxkeeper.text" -}}
 {{- $value := last . -}}
@@ -34,7 +48,7 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- end -}}
 {{- end }}
 
-{{- /* Merges a list of maps into one of strings. The last of equal keys counts. */ -}}
+{{- /* Merges a list of maps into one of strings. The last value of a key wins. */ -}}
 {{- define "oxkeeper.strings" -}}
 {{- $strings := dict -}}
 {{- range . -}}
@@ -47,15 +61,17 @@ app.kubernetes.io/instance: {{ include "oxkeeper.name" . | toYaml }}
 {{- toYaml $strings -}}
 {{- end }}
 
-{{- /* The fields `labels` and `annotations`. Takes `root`, and the object's own `labels` and `annotations`. */ -}}
+{{- /* The fields `labels` and `annotations`. Takes `root`, the object's own `labels` and `annotations`, and `job` for a Job's objects. */ -}}
 {{- define "oxkeeper.metadata" -}}
 {{- $labels := include "oxkeeper.strings" (list .root.Values.commonLabels .labels) | fromYaml -}}
 {{- range $key, $value := include "oxkeeper.selector" .root | fromYaml -}}
   {{- if and (hasKey $labels $key) (ne (get $labels $key) $value) -}}
-    {{- fail (printf "the label %s selects the members and cannot be changed; remove it from the values" $key) -}}
+    {{- fail (printf "the label %s is part of the pod selector and cannot be changed; remove it from the values" $key) -}}
   {{- end -}}
   {{- $_ := set $labels $key $value -}}
 {{- end -}}
+{{- /* Pods of Jobs must not match the selectors of the Services and the PodDisruptionBudget. */ -}}
+{{- with .job }}{{ $_ := set $labels "app.kubernetes.io/name" (print "oxkeeper-" .) }}{{ end -}}
 labels:
   {{- toYaml $labels | nindent 2 }}
 {{- with include "oxkeeper.strings" (list .root.Values.commonAnnotations .annotations) | fromYaml }}

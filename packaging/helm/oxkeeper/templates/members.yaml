@@ -1,6 +1,7 @@
 {{- $name := include "oxkeeper.name" . }}
 {{- $options := include "oxkeeper.options" . | fromJson }}
 {{- $secrets := include "oxkeeper.secrets" . | fromJson }}
+{{- $hasSizeSignal := include "oxkeeper.hasSizeSignal" . }}
 {{- $claims := list (dict "name" "data" "size" .Values.storage.size "className" .Values.storage.className) }}
 {{- $log := .Values.storage.log | default dict }}
 {{- if $log.enabled }}
@@ -15,7 +16,10 @@ metadata:
 spec:
   serviceName: {{ $name }}-members
   replicas: {{ int .Values.members }}
-  # No member is ready before a majority runs, so none may wait for the one before it.
+  {{- with int .Values.minReadySeconds }}
+  minReadySeconds: {{ . }}
+  {{- end }}
+  # No pod is ready without a quorum, so the pods must start in parallel.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -24,10 +28,14 @@ spec:
     metadata:
       {{- include "oxkeeper.metadata" (dict "root" . "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
-      {{- include "oxkeeper.pod" . | nindent 6 }}
+      {{- $pod := include "oxkeeper.pod" . | fromYaml }}
+      {{- if (.Values.restore).snapshot }}
+      {{- $_ := set $pod "initContainers" (append ($pod.initContainers | default list) (include "oxkeeper.restore" . | fromYaml)) }}
+      {{- end }}
+      {{- toYaml $pod | nindent 6 }}
       containers:
         - name: oxkeeper
-          image: "{{ .Values.image.repository }}:{{ include "oxkeeper.text" (list "image.tag" (.Values.image.tag | default .Chart.AppVersion)) }}"
+          image: "{{ .Values.image.repository }}:{{ include "oxkeeper.tag" . }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- with .Values.extraEnvFrom }}
           envFrom:
@@ -61,7 +69,7 @@ spec:
             - { name: admin, containerPort: {{ get $options "admin.serverPort" | default 8080 }} }
             - { name: metrics, containerPort: {{ get $options "metricsProvider.httpPort" }} }
           {{- $probe := include "oxkeeper.probe" . }}
-          # Ten minutes to read a large tree.
+          # Allows ten minutes to load a large tree.
           startupProbe:
             httpGet: { path: /livez, {{ $probe }} }
             periodSeconds: 2
@@ -82,11 +90,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           volumeMounts:
-            - { name: data, mountPath: /data{{ with .Values.storage.subPath }}, subPath: {{ quote . }}{{ end }} }
-            {{- if $log.enabled }}
-            - { name: data-log, mountPath: /datalog }
-            {{- end }}
+            {{- include "oxkeeper.dataMounts" . | nindent 12 }}
             - { name: conf, mountPath: /conf }
+            {{- if $hasSizeSignal }}
+            - { name: ensemble-size, mountPath: /ensemble, readOnly: true }
+            {{- end }}
             {{- /* The kubelet renews the files of a Secret only if it is mounted as a whole. */}}
             {{- range $volume, $_ := $secrets }}
             - { name: {{ $volume }}, mountPath: /secrets/{{ $volume }}, readOnly: true }
@@ -98,14 +106,26 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       volumes:
-        # zoo.cfg is written anew for each pod, so that a changed variable counts.
+        # zoo.cfg is regenerated for each pod, so that changed variables take effect.
         - { name: conf, emptyDir: {} }
         {{- range $volume, $secret := $secrets }}
         - { name: {{ $volume }}, secret: { secretName: {{ quote $secret }} } }
         {{- end }}
         {{- $taken := concat (list "conf" "data") (keys $secrets) (ternary (list "data-log") list (not (not $log.enabled))) }}
+        {{- if $hasSizeSignal }}
+        {{- $taken = append $taken "ensemble-size" }}
+        - { name: ensemble-size, configMap: { name: {{ $name }}-size, optional: true } }
+        {{- end }}
+        {{- if (.Values.restore).snapshot }}
+        {{- $taken = append $taken "restore" }}
+        {{- $claim := .Values.restore.existingClaim | default (.Values.backup).existingClaim }}
+        - name: restore
+          persistentVolumeClaim:
+            claimName: {{ required "restore.snapshot needs restore.existingClaim or backup.existingClaim" $claim | quote }}
+            readOnly: true
+        {{- end }}
         {{- range concat (.Values.extraVolumes | default list) ((.Values.pod).volumes | default list) }}
-        {{- if has .name $taken }}{{ fail (printf "there is a volume %s already; give yours another name" .name) }}{{ end }}
+        {{- if has .name $taken }}{{ fail (printf "volume %s already exists; rename yours" .name) }}{{ end }}
         {{- $taken = append $taken .name }}
         {{- toYaml (list .) | nindent 8 }}
         {{- end }}
