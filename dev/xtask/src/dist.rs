@@ -17,6 +17,8 @@ mod image;
 mod packages;
 mod source;
 
+pub use image::digest;
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Default of `SOURCE_DATE_EPOCH`: the date of this version's release.
 const RELEASED_EPOCH_SECONDS: u64 = 1_798_243_200;
@@ -30,6 +32,7 @@ kinds; without one, all:
   tarball, static         the layout of Apache's tarball, with the usual or the static program
   deb, rpm                the server and the C library
   image, debug-image      OCI images, without and with a shell
+  kerberos-image          the OCI image with the GSSAPI library
 options:
   --out DIR               write there instead of target/dist
   --quick                 compress less
@@ -47,6 +50,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("rpm", packages::rpm),
     ("image", image::plain),
     ("debug-image", image::with_shell),
+    ("kerberos-image", image::with_kerberos),
 ];
 
 /// Inputs and settings of the packages.

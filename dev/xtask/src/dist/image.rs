@@ -37,6 +37,11 @@ const ENVIRONMENT: &[&str] = &[
 const BUSYBOX: &str = "/bin/busybox";
 const BASH: &str = "/bin/bash";
 
+/// Libraries that are loaded with `dlopen`, so `ldd` does not list them. Before version 2.34, glibc
+/// needs the NSS modules to resolve host names.
+const KERBEROS_LIBRARIES: [&str; 3] =
+    ["libgssapi_krb5.so.2", "libnss_dns.so.2", "libnss_files.so.2"];
+
 /// Files of an image in its stage.
 const CONFIGURATION: &str = "config.json";
 const LAYER: &str = "layer.tar.gz";
@@ -44,7 +49,8 @@ const LAYER: &str = "layer.tar.gz";
 const REVISION: &str = "org.opencontainers.image.revision";
 
 pub fn plain(dist: &mut Dist) -> Result<(), String> {
-    let files = files(dist, "/nologin", &[])?;
+    let program = default_program(dist)?;
+    let files = files(dist, &program, "/nologin", &[])?;
     publish(dist, &files, VERSION)
 }
 
@@ -59,7 +65,8 @@ pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
         println!("skipped: {BUSYBOX} does not exist; install Debian's package busybox-static");
         return Ok(());
     }
-    let files = files(dist, "/bin/sh", &[BUSYBOX, BASH])?;
+    let program = default_program(dist)?;
+    let files = files(dist, &program, "/bin/sh", &[BUSYBOX, BASH])?;
     let commands = text(Command::new(BUSYBOX).arg("--list"))?;
     for name in commands.lines().filter(|name| !matches!(*name, "busybox" | "bash")) {
         files.link(BUSYBOX, &format!("bin/{name}"))?;
@@ -67,25 +74,56 @@ pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
     publish(dist, &files, &format!("{VERSION}-debug"))
 }
 
-/// Creates the files of an image: the program, links with the names of the scripts, and `tools` of
-/// this machine.
-fn files(dist: &mut Dist, shell: &str, tools: &[&str]) -> Result<Stage, String> {
-    let program = match dist.static_program()? {
-        Some(program) => program,
-        None if dist.build.processor.is_native() => dist.build.program(&dist.root)?,
-        None => return Err("a foreign image needs --static-program or --build-static".to_owned()),
-    };
+/// Builds the image with Debian's GSSAPI library, which only the dynamically linked binary can load.
+///
+/// It works with a read-only root, because the server keeps tickets and the replay cache in memory.
+/// The user mounts `krb5.conf` and the keytab.
+pub fn with_kerberos(dist: &mut Dist) -> Result<(), String> {
+    let processor = dist.build.processor;
+    if !processor.is_native() {
+        println!("skipped: the libraries are this machine's, so build it on {}", processor.0);
+        return Ok(());
+    }
+    // The loader searches this directory by default, so the image needs no ld.so.cache.
+    let libraries = KERBEROS_LIBRARIES.map(|name| format!("/lib/{}-linux-gnu/{name}", processor.0));
+    if let Some(missing) = libraries.iter().find(|library| !Path::new(library).exists()) {
+        println!("skipped: {missing} does not exist; install Debian's package libgssapi-krb5-2");
+        return Ok(());
+    }
+    let program = dist.build.program(&dist.root)?;
+    if shared_libraries(&program).is_empty() {
+        println!("skipped: {} is statically linked, so it cannot load GSSAPI", program.display());
+        return Ok(());
+    }
+    let files = files(dist, &program, "/nologin", &libraries.each_ref().map(String::as_str))?;
+    publish(dist, &files, &format!("{VERSION}-kerberos"))
+}
+
+/// Returns the static binary, unless only `--program` was given.
+fn default_program(dist: &mut Dist) -> Result<PathBuf, String> {
+    match dist.static_program()? {
+        Some(program) => Ok(program),
+        None if dist.build.processor.is_native() => dist.build.program(&dist.root),
+        None => Err("a foreign image needs --static-program or --build-static".to_owned()),
+    }
+}
+
+fn shared_libraries(binary: &Path) -> Vec<PathBuf> {
+    // ldd fails for a static binary.
+    let listed = text(Command::new("ldd").arg(binary)).unwrap_or_default();
+    listed.split_whitespace().filter(|word| word.starts_with('/')).map(Into::into).collect()
+}
+
+/// Creates the files of an image: the binary, links with the names of the scripts, and `extras`,
+/// which are binaries or libraries of this machine.
+fn files(dist: &Dist, program: &Path, shell: &str, extras: &[&str]) -> Result<Stage, String> {
     let stage = dist.stage("image")?;
-    dist.install(&["program"], Layout::new(&stage.0, "/usr"), &program)?;
+    dist.install(&["program"], Layout::new(&stage.0, "/usr"), program)?;
     for name in ["docker-entrypoint.sh", "usr/bin/zkServer.sh", "usr/bin/zkCli.sh"] {
         stage.link("/usr/bin/oxkeeper", name)?;
     }
-    let mut borrowed: BTreeSet<PathBuf> = tools.iter().map(PathBuf::from).collect();
-    for file in tools.iter().map(Path::new).chain([&*program]) {
-        // It fails for a static program.
-        let listed = text(Command::new("ldd").arg(file)).unwrap_or_default();
-        borrowed.extend(listed.split_whitespace().filter(|it| it.starts_with('/')).map(Into::into));
-    }
+    let mut borrowed: BTreeSet<PathBuf> = extras.iter().map(PathBuf::from).collect();
+    borrowed.extend(extras.iter().map(Path::new).chain([program]).flat_map(shared_libraries));
     borrow(&stage, &borrowed)?;
 
     let users =
@@ -123,6 +161,10 @@ fn borrow(stage: &Stage, files: &BTreeSet<PathBuf>) -> Result<(), String> {
     for line in text(&mut search)?.lines().filter(|line| !line.contains("diversion ")) {
         let package = line.split(':').next().unwrap_or_default();
         copy(Path::new(&format!("/usr/share/doc/{package}/copyright")), 0o644)?;
+        // The version tells users which sources and security advisories apply.
+        let qualified = line.split(": ").next().unwrap_or_default();
+        let status = output(Command::new("dpkg-query").args(["--status", qualified]))?;
+        stage.put(&format!("var/lib/dpkg/status.d/{package}"), status, 0o644)?;
     }
     // The notices refer to these texts.
     let licences = Path::new("/usr/share/common-licenses");
@@ -255,7 +297,7 @@ fn archive(
 }
 
 /// Returns the SHA-256 of a file in hexadecimal.
-fn digest(file: &Path) -> Result<String, String> {
+pub fn digest(file: &Path) -> Result<String, String> {
     let line = text(Command::new("sha256sum").arg("--zero").arg(file))?;
     line.get(..64).map(str::to_owned).ok_or_else(|| "sha256sum printed nothing".to_owned())
 }
