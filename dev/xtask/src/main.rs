@@ -99,8 +99,11 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     (
         "real",
         "hbase | hbase-kerberos | kafka | spark | flink | clickhouse: runs a real system on our \
-         servers",
-        |_, arguments| clients::real(arguments),
+         servers; kubernetes: tests the Helm chart on a one-node cluster",
+        |root, arguments| match arguments {
+            [name, rest @ ..] if name == "kubernetes" => real::kubernetes::run(root, rest),
+            _ => clients::real(arguments),
+        },
     ),
     (
         "coverage",
@@ -138,6 +141,7 @@ fn main() -> ExitCode {
             "build" | "install" | "install-capi" => {
                 println!("{}\n{}", install::USAGE, build::USAGE);
             }
+            "real" => println!("{}", real::kubernetes::USAGE),
             _ => {}
         }
         return ExitCode::SUCCESS;

@@ -188,6 +188,12 @@ pub static MICROMAMBA: Need = Need {
     }),
     ..Need::packages("micromamba", &[])
 };
+/// A one-node cluster.
+pub static KUBERNETES: Need = Need {
+    builds_on: &[&GSSAPI, &KDC, &NETWORK, &TLS_TOOLS],
+    fetch: crate::real::kubernetes::tools::fetch,
+    ..Need::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables"])
+};
 pub static KAFKA: Need = Need {
     builds_on: &[&JAVA],
     fetch: || clients::fetch_jars("kafka", "kafka", &[]),
@@ -235,7 +241,8 @@ pub static FOR_CI: &[&Need] = &[
 ];
 
 /// What only the soak needs besides.
-static FOR_SOAK: &[&Need] = &[&ARM64, &MUSL, &KAFKA, &HBASE, &OLD_JAVA, &XFS, &MICROMAMBA];
+static FOR_SOAK: &[&Need] =
+    &[&ARM64, &MUSL, &KAFKA, &HBASE, &OLD_JAVA, &XFS, &MICROMAMBA, &KUBERNETES];
 
 /// Packages that are not needed if their program has been installed in another way.
 const ALTERNATIVES: &[(&str, &str)] = &[("nodejs", "node"), ("npm", "npm"), ("golang-go", "go")];

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 mod clickhouse;
 mod flink;
+pub mod kubernetes;
 mod spark;
 
 /// Time limit of whatever must happen.
@@ -37,7 +38,7 @@ pub fn run(name: &str) -> Result<(), String> {
         "clickhouse" => clickhouse::run,
         _ => {
             return Err("usage: cargo xtask real \
-                        hbase|hbase-kerberos|kafka|spark|flink|clickhouse"
+                        hbase|hbase-kerberos|kafka|spark|flink|clickhouse|kubernetes"
                 .to_owned());
         }
     };

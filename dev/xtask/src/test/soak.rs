@@ -154,6 +154,8 @@ fn steps(root: &Path, seed: u32) -> Result<Vec<Step>, String> {
 
     let migration = black_box("package migration", "packages");
     steps.push(with_debug_server(migration.args(&["--ignored", PACKAGE_MIGRATION])));
+    let kubernetes = Step::xtask("kubernetes", &["real", "kubernetes"]);
+    steps.push(kubernetes.needs(&[&MUSL]).only_with(&MICROMAMBA));
     steps.extend(under_qemu(root));
     let seeded = steps.into_iter().map(|step| step.env("OXKEEPER_SEED", &seed));
     Ok(seeded.map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())

@@ -1,0 +1,10 @@
+apiVersion: v1
+kind: Config
+current-context: test
+contexts: [{ name: test, context: { cluster: test, user: admin } }]
+users: [{ name: admin, user: { token: admin } }]
+clusters:
+  - name: test
+    cluster:
+      server: https://10.244.0.1:6443
+      certificate-authority: /run/cluster/certificates/apiserver.crt

@@ -1,0 +1,47 @@
+//! Runs command lines as an operator would type them.
+
+use std::process::Command;
+use std::time::Duration;
+
+use oxkeeper_compat_tests::tools;
+use oxkeeper_testkit::Wait;
+
+/// For anything that Kubernetes does. A rollout waits for the DNS cache once for each pod.
+pub const WAIT: Wait =
+    Wait::USUAL.within(Duration::from_secs(600)).every(Duration::from_millis(500));
+
+/// A shell in which kubectl and helm default to one Kubernetes namespace.
+#[derive(Clone, Copy)]
+pub struct Shell {
+    pub namespace: &'static str,
+}
+
+/// For commands that concern the node or the whole cluster.
+pub const NODE: Shell = Shell { namespace: "default" };
+
+impl Shell {
+    pub fn command(self, script: &str) -> Command {
+        let mut bash = Command::new("bash");
+        let kubectl = r#"kubectl() { command kubectl --namespace "$HELM_NAMESPACE" "$@"; }"#;
+        bash.args(["-e", "-o", "pipefail", "-c", &format!("{kubectl}\n{script}")]);
+        bash.env("HELM_NAMESPACE", self.namespace);
+        bash
+    }
+
+    /// Returns the standard output, or all output if the script fails.
+    pub fn try_run(self, script: &str) -> Result<String, String> {
+        let outcome = tools::run(self.command(script), ".".as_ref(), "");
+        match outcome.code {
+            Some(0) => Ok(outcome.output),
+            _ => Err(format!("`{script}` failed:\n{}{}", outcome.output, outcome.errors)),
+        }
+    }
+
+    #[track_caller]
+    pub fn run(self, script: &str) -> String {
+        match self.try_run(script) {
+            Ok(output) => output,
+            Err(error) => panic!("{error}"),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Builds the image archives that the cluster imports. It has no registry.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::clients::target;
+use crate::dist;
+use crate::process::{cargo, execute};
+use crate::processor::Processor;
+use crate::stage::Stage;
+
+const PREVIOUS_VERSION: &str = "0.2.0";
+const PREVIOUS_COMMIT: &str = "bc7a10deecf287176e08f7374783ccb98bc4540f";
+
+/// The release that the upgrade starts from.
+pub struct Previous {
+    pub sources: PathBuf,
+    pub image: PathBuf,
+}
+
+/// Runs `dist`, and returns the plain image and the one with Kerberos.
+pub fn current(root: &Path, out: &Stage, options: &[String]) -> Result<[PathBuf; 2], String> {
+    let out = Stage::empty(out.path("dist"))?;
+    let fixed = ["image", "kerberos-image", "--quick", "--out", &out.0.to_string_lossy()]
+        .map(str::to_owned);
+    dist::run(root, &[&fixed, options].concat())?;
+    let version = env!("CARGO_PKG_VERSION");
+    Ok(["", "-kerberos"].map(|kind| out.path(&format!("oxkeeper-{version}{kind}-image.tar"))))
+}
+
+/// Unpacks the previous release from the history, and runs its own `dist`, unoptimised.
+pub fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
+    let sources = Stage(target().join("released").join(PREVIOUS_VERSION));
+    sources.directory("", 0o755)?;
+    let mut archive = Command::new("git");
+    archive.args(["archive", PREVIOUS_COMMIT, "--output"]).arg(sources.path("source.tar"));
+    execute(archive.current_dir(root))
+        .map_err(|reason| format!("{reason}; in a shallow clone, run `git fetch --unshallow`"))?;
+    // The files get the time of the commit, so a second run compiles nothing.
+    execute(Command::new("tar").args(["-xf", "source.tar"]).current_dir(&sources.0))?;
+
+    let mut dist = cargo(&sources.0);
+    dist.args(["xtask", "dist", "image", "--quick"]).env_remove("CARGO_TARGET_DIR");
+    dist.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");
+    if let Some(program) = program {
+        dist.arg("--program").arg(program);
+    }
+    execute(&mut dist)?;
+    let image = sources.path(&format!("target/dist/oxkeeper-{PREVIOUS_VERSION}-image.tar"));
+    Ok(Previous { sources: sources.0, image })
+}
+
+/// Builds the image whose process holds the namespaces of each pod, in the format of `docker save`.
+pub fn pause(out: &Stage) -> Result<PathBuf, String> {
+    let stage = Stage::empty(out.path("pause"))?;
+    let tar =
+        |arguments: &[&str]| execute(Command::new("tar").args(arguments).current_dir(&stage.0));
+    tar(&["-cf", "layer.tar", "-C", "/bin", "busybox"])?;
+    let layer = format!("sha256:{}", dist::digest(&stage.path("layer.tar"))?);
+    let configuration = json!({
+        "architecture": Processor::NATIVE.debian_name(),
+        "os": "linux",
+        "config": { "Entrypoint": ["/busybox", "sleep", "365d"] },
+        "rootfs": { "type": "layers", "diff_ids": [layer] },
+    });
+    let manifest =
+        json!([{ "Config": "config.json", "RepoTags": ["pause:1"], "Layers": ["layer.tar"] }]);
+    stage.text("config.json", &configuration.to_string())?;
+    stage.text("manifest.json", &manifest.to_string())?;
+    tar(&["-cf", "image.tar", "manifest.json", "config.json", "layer.tar"])?;
+    Ok(stage.path("image.tar"))
+}
