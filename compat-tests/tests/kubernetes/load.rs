@@ -9,14 +9,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_driver::client::CreateMode;
-use oxkeeper_driver::{Acl, Builder, Security, ZooKeeper};
+use oxkeeper_driver::{Acl, Builder, ErrorCode, Security, ZooKeeper};
 
 use crate::leaders::Leaders;
 use crate::pods::Pods;
 use crate::shell::WAIT;
 
-/// Time between two writes of a client, and so the resolution of the pauses.
-const INTERVAL: Duration = Duration::from_millis(100);
+/// The parent of all written znodes.
+pub const PARENT: &str = "/load";
+
+/// The load is light, because dozens of servers share the host with the control plane. But after
+/// `MAX_SILENCE` without a reply, all clients write, so that a pause is not one client's reconnect.
+const SERVICE_INTERVAL: Duration = Duration::from_millis(200);
+const POD_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_SILENCE: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(100);
 const MAX_MEMBERS: usize = 7;
 
 /// Runs until it is dropped.
@@ -60,7 +67,7 @@ impl Load {
         load
     }
 
-    /// Returns the names of the acknowledged znodes, which are children of the root.
+    /// Returns the names of the acknowledged znodes.
     pub fn acknowledged(&self) -> BTreeSet<String> {
         self.0.acknowledged.lock().unwrap().iter().map(|write| write.znode.clone()).collect()
     }
@@ -100,8 +107,10 @@ impl Load {
             while shared.tick() {
                 let Some(address) = target() else { continue };
                 let client = connect(address, &security);
+                let mut last_attempt = Instant::now();
                 while target() == Some(address) && !client.state().is_over() && shared.tick() {
-                    if client.state().is_connected() {
+                    if client.state().is_connected() && shared.is_due(route, last_attempt) {
+                        last_attempt = Instant::now();
                         shared.write(&client, route);
                     }
                 }
@@ -119,19 +128,32 @@ impl Drop for Load {
 }
 
 impl Shared {
-    /// Sleeps for one interval, and returns whether to continue.
+    /// Sleeps for one tick, and returns whether to continue.
     fn tick(&self) -> bool {
-        thread::sleep(INTERVAL);
+        thread::sleep(TICK);
         !self.is_stopped.load(Relaxed)
+    }
+
+    fn is_due(&self, route: Route, last_attempt: Instant) -> bool {
+        let interval = if route == Route::Service { SERVICE_INTERVAL } else { POD_INTERVAL };
+        let last_reply = self.acknowledged.lock().unwrap().last().map(|write| write.time);
+        last_attempt.elapsed() >= interval || last_reply.is_none_or(|it| it.elapsed() > MAX_SILENCE)
     }
 
     fn write(&self, client: &ZooKeeper, route: Route) {
         // No name is used twice, so a later write cannot hide the loss of an earlier one.
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let znode = format!("w{}", NEXT.fetch_add(1, Relaxed));
-        let path = format!("/{znode}");
-        if client.create(&path, None, &Acl::open(), CreateMode::PERSISTENT, -1).is_ok() {
-            self.acknowledged.lock().unwrap().push(Write { znode, time: Instant::now(), route });
+        let create =
+            |path: &str| client.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1);
+        match create(&format!("{PARENT}/{znode}")) {
+            Ok(_) => {
+                let mut writes = self.acknowledged.lock().unwrap();
+                writes.push(Write { znode, time: Instant::now(), route });
+            }
+            // Any client does this, so that a second, empty ensemble would get writes too.
+            Err(error) if error.code() == ErrorCode::NO_NODE => drop(create(PARENT)),
+            Err(_) => {}
         }
     }
 
@@ -145,7 +167,7 @@ impl Shared {
             }
             earlier = leaders;
             // Gives each leader time to commit a write of its client.
-            thread::sleep(2 * INTERVAL);
+            thread::sleep(POD_INTERVAL);
         }
     }
 }

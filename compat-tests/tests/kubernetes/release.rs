@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use oxkeeper_driver::{Properties, Security};
+use oxkeeper_driver::{ErrorCode, Properties, Security};
 
 use crate::cluster::{self, LOGS};
 use crate::leaders::Leaders;
@@ -163,13 +163,13 @@ impl Release {
     pub fn assert_refuses_anonymous_clients(&self) {
         let client = load::connect(service_address(self.shell), &Security::default());
         let refusal = client.children("/", false).expect_err("authentication is required");
-        assert_eq!(refusal.code(), oxkeeper_driver::ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);
+        assert_eq!(refusal.code(), ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);
     }
 
     fn znodes(&self, pod: &Pod) -> BTreeSet<String> {
         let (children, _) = WAIT.for_ok(format!("the znodes of {}", pod.name), || {
             let client = load::connect(pod.address, &self.security);
-            client.sync("/").and_then(|_| client.children("/", false))
+            client.sync("/").and_then(|_| client.children(load::PARENT, false))
         });
         children.into_iter().collect()
     }
