@@ -100,9 +100,7 @@ fn run(
         .map(|files| request.lost_definitions(files));
     notices.iter().chain(lost.iter().flatten()).for_each(config::Notice::log);
     if let Some(name) = unknown_zone {
-        log::warn!(
-            "There is no time zone {name} (user.timezone) on this machine: times are those of UTC"
-        );
+        log::warn!("Time zone {name} (user.timezone) not found on this machine; using UTC");
     }
     lifecycle::serve(config, reloader, heritage)
 }

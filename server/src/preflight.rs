@@ -54,10 +54,10 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     let metrics = metrics.map(|port| open(config, Family::Metrics, Some(port.client_auth)));
     let clients = config.security.takes_tls_clients().then(|| open(config, Family::Client, None));
     let judge = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
-        Ok(used) => used.map(|()| Finding::Good(format!("{part} can be used"))),
+        Ok(used) => used.map(|()| Finding::Good(format!("{part} loaded successfully"))),
         Err(failure) => Some(Finding::Bad(failure)),
     };
-    let admin = match judge("the certificate of the AdminServer", open_admin(config)) {
+    let admin = match judge("the AdminServer certificate", open_admin(config)) {
         // As in Java, a member runs without its AdminServer if need be.
         Some(Finding::Bad(failure)) if config.ensemble.is_some() => {
             Some(Finding::Odd(failure.message))
@@ -66,13 +66,13 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     };
     let findings = [
         judge(
-            "the files for links between servers",
+            "the quorum TLS and SASL settings",
             LinkSecurity::open(config).map(|security| security.map(drop)),
         ),
-        judge("the certificate for metrics", metrics.transpose()),
+        judge("the metrics port certificate", metrics.transpose()),
         admin,
-        judge("the certificate for clients", clients.transpose()),
-        judge("the files for authentication", check_schemes(config)),
+        judge("the client port certificate", clients.transpose()),
+        judge("the client authentication files", check_schemes(config)),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -220,18 +220,17 @@ impl Ports {
             }
             Err(error) => error,
         };
-        let text = format!("{option} {port} cannot be bound now ({error})");
+        let text = format!("{option} {port} cannot be bound ({error})");
         let own = self
             .bound
             .iter()
             .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
         let (text, exit_code) = match (error.kind(), own) {
-            (_, Some((other, ..))) => (
-                format!("{option} {port} is the port of {other}, too: change one of them"),
-                exit_code,
-            ),
+            (_, Some((other, ..))) => {
+                (format!("{option} {port} conflicts with {other}: change one of them"), exit_code)
+            }
             (io::ErrorKind::AddrInUse, None) => {
-                (format!("{text}: the server to be replaced may still be running"), None)
+                (format!("{text}: the server that you are replacing may still be running"), None)
             }
             (io::ErrorKind::PermissionDenied, None) => {
                 (format!("{text}: run this as the server's user"), None)
@@ -252,8 +251,8 @@ pub(crate) fn use_kerberos_configuration(request: &Request) {
         .apply()
     {
         eprintln!(
-            "oxkeeper: the properties java.security.krb5.* cannot be passed on; set the \
-             environment variable KRB5_CONFIG"
+            "oxkeeper: cannot pass the java.security.krb5.* properties to the Kerberos library; \
+             set the environment variable KRB5_CONFIG instead"
         );
     }
 }

@@ -63,8 +63,8 @@ pub(crate) fn scheme_options_with_book(
         .is_some_and(|schemes| schemes.iter().any(|scheme| scheme == "sasl"));
     if enforces_sasl && login.is_none() {
         return Err(refusal(
-            "clients must authenticate by SASL, and no JAAS file says how; name one with a \
-             section Server in -Djava.security.auth.login.config",
+            "SASL authentication is required for clients but not configured; set \
+             -Djava.security.auth.login.config to a JAAS file with a Server section",
         ));
     }
     let logins = login.map(|login| logins(login, scheme, book.clone()));
@@ -121,8 +121,8 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
         secret.strip_suffix(b"\r\n").or_else(|| secret.strip_suffix(b"\n")).unwrap_or(&secret);
     if secret.len() < SHORTEST_BYTES {
         return Err(refuse(format!(
-            "the secret is too short; make one of {SHORTEST_BYTES} bytes or more, for instance \
-             with openssl rand -hex 32"
+            "the secret is too short; generate at least {SHORTEST_BYTES} bytes, for example with \
+             openssl rand -hex 32"
         )));
     }
     Ok(Some(SessionSecret::new(secret)))
@@ -140,7 +140,10 @@ pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
 /// authenticates by certificate asks here.
 pub(crate) fn identify(scheme: &X509Scheme, certificate: &Certificate) -> Option<Vec<Identity>> {
     let report = |cause: &_| {
-        warn!("The certificate of {:?} gives no identity: {cause}", certificate.subject());
+        warn!(
+            "Client certificate {:?} has no usable x509 identity: {cause}",
+            certificate.subject()
+        );
     };
     scheme.id(certificate).inspect_err(report).ok().map(|id| scheme.identities(&id))
 }
@@ -183,7 +186,10 @@ pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
 pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
     let bytes = std::fs::read(path).map_err(|error| {
         if path.to_string_lossy().contains("://") || path.to_string_lossy().starts_with("jar:") {
-            format!("{JAAS_FILE}={}: only file: URLs are supported; name a file", path.display())
+            format!(
+                "{JAAS_FILE}={}: only file: URLs are supported; specify a local file",
+                path.display()
+            )
         } else {
             unreadable(JAAS_FILE, path, &error)
         }
@@ -254,7 +260,7 @@ pub(crate) fn open_section<T, E: fmt::Display>(
     let opened = opened.map_err(|error| {
         let parts: Vec<String> =
             [error.to_string()].into_iter().chain(section.remarks.drain(..)).collect();
-        Failure::unexpected(format!("{place}: {}", parts.join(". Besides, ")))
+        Failure::unexpected(format!("{place}: {}", parts.join(". Also, ")))
     })?;
     section.remarks.iter().for_each(|remark| warn!("{place}: {remark}"));
     Ok(opened)
@@ -266,7 +272,7 @@ fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Fa
     match read_login(config, &path) {
         // Nobody has named the file, so it may be meant for other programs.
         Err(failure) if config.security.sasl.jaas_file.is_none() => {
-            warn!("Clients cannot authenticate by SASL: {}", failure.message);
+            warn!("SASL authentication of clients is disabled: {}", failure.message);
             Ok(None)
         }
         login => login,
@@ -288,7 +294,10 @@ fn read_login(
     };
     let jaas = read_jaas(config, path).map_err(missing)?;
     if section == DEFAULT_SECTION && jaas.section(section).is_none() {
-        info!("{} has no section Server: clients cannot authenticate by SASL", path.display());
+        info!(
+            "SASL authentication of clients is disabled: {} has no Server section",
+            path.display()
+        );
         return Ok(None);
     }
     let logins = jaas.logins(section).map_err(|error| match error {
@@ -336,7 +345,10 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
                 return Err(Failure::unexpected(format!("requireKerberosConfig=true: {error}")));
             }
             Err(error) => {
-                warn!("security.auth_to_local: the rule DEFAULT applies to nobody: {error}");
+                warn!(
+                    "Cannot determine the default Kerberos realm, so the DEFAULT rule of \
+                     security.auth_to_local matches no principal: {error}"
+                );
                 String::new()
             }
         }
@@ -350,7 +362,8 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
         if uses_kerberos { Unmapped::with_rules(&options.rules) } else { Unmapped::WholeName };
     if uses_kerberos && unmapped == Unmapped::WholeName {
         info!(
-            "security.auth_to_local is empty: Kerberos clients are known by their whole principals"
+            "security.auth_to_local is empty: Kerberos clients are identified by their full \
+             principal names"
         );
     }
     let rules = PrincipalRules::parse(&options.rules, &realm, unmapped);

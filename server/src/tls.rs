@@ -54,7 +54,7 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     followed.contexts.push(Arc::downgrade(&context));
     if !followed.has_thread {
         let thread = Builder::new().name("CertReload".to_owned()).spawn(follow);
-        thread.map_err(Failure::of("the thread that follows certificates cannot be started"))?;
+        thread.map_err(Failure::of("cannot start the certificate reload thread"))?;
         followed.has_thread = true;
     }
     Ok(context)
@@ -68,10 +68,10 @@ pub fn in_use() -> Vec<Arc<Context>> {
 /// Returns what the handshakes of a context depend on.
 pub fn credentials(context: &Context) -> Credentials {
     let purpose = match (context.options().family(), context.side()) {
-        (Family::Client, _) => "the port for clients",
+        (Family::Client, _) => "the client port",
         (Family::Quorum, Side::Server) => "the AdminServer",
-        (Family::Quorum, _) => "the links between servers",
-        (Family::Metrics, _) => "the port for metrics",
+        (Family::Quorum, _) => "the quorum and election ports",
+        (Family::Metrics, _) => "the metrics port",
     };
     Credentials { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
 }
@@ -97,15 +97,15 @@ fn reload(context: &Context) {
     match context.reload() {
         Reload::Unchanged => {}
         Reload::Done => {
-            info!("{ports}*: the files have changed, and new connections use the new certificates");
+            info!("Reloaded the changed {ports}* files; new connections use the new certificates");
             context.remarks().iter().for_each(|remark| warn!("{remark}"));
         }
         Reload::Failed(error) => {
             let is_early = matches!(error.cause, Cause::NotYetValid(_));
             log!(
                 if is_early { Level::Warn } else { Level::Error },
-                "{error}. The files have changed; the certificates from before stay in use, and \
-                 the files are tried again"
+                "Certificate reload failed: {error}. The previous certificates stay in use, and \
+                 the reload will be retried"
             );
         }
     }

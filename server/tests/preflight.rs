@@ -167,9 +167,6 @@ fn each_port_in_use_is_named() {
     );
     assert_eq!(
         problems(check_ports(&config)),
-        [(
-            1,
-            format!("clientPort {free} is the port of admin.serverPort, too: change one of them")
-        )]
+        [(1, format!("clientPort {free} conflicts with admin.serverPort: change one of them"))]
     );
 }

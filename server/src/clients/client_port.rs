@@ -63,7 +63,11 @@ pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
             warn!("Too many connections from /{} - max is {count}", peer.ip())
         }
         Refusal::Total(count) => {
-            warn!("Too many connections: {count}; the one from /{} is closed", peer.ip())
+            warn!(
+                "Too many connections: {count} are open, the maxCnxns limit; closing the \
+                 connection from /{}",
+                peer.ip()
+            )
         }
     }
     recorder.add(Counter::ConnectionRejected, 1);

@@ -123,7 +123,7 @@ impl Handshakes {
         if before >= self.most || thread.push(Guest { accepted, received, _place: place }).is_err()
         {
             warn!(
-                "Too many TLS handshakes at once: {before}; the connection from {} is closed",
+                "Too many concurrent TLS handshakes ({before}); closing the connection from {}",
                 JavaAddress(peer)
             );
             recorder.add(Counter::TlsHandshakeExceeded, 1);
@@ -224,7 +224,7 @@ impl Handshaker {
 
     fn run(mut self) {
         if let Err(error) = oxkeeper_kernel::threads::lower_priority(NICENESS) {
-            debug!("The priority of TLS handshakes cannot be lowered: {error}");
+            debug!("Cannot lower the priority of the TLS handshake thread: {error}");
         }
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         let mut guests = Vec::new();
@@ -273,7 +273,7 @@ impl Handshaker {
             guest.accepted.stream.register(self.poll.registry(), Token(slot as usize), interest)
         {
             warn!(
-                "The connection from {} cannot be polled: {error}",
+                "Cannot poll the connection from {}; closing it: {error}",
                 JavaAddress(guest.accepted.peer)
             );
             self.free.push(slot);
@@ -332,7 +332,9 @@ impl Handshaker {
                 self.clients[slot as usize] = Some(client);
                 return;
             }
-            Ok(Progress::Waits) => "too many unfinished messages".to_owned(),
+            Ok(Progress::Waits) => {
+                "the memory limit for incomplete TLS handshakes is reached".to_owned()
+            }
             Ok(Progress::IsOpen) => match self.admit(client) {
                 Ok(()) => return self.free.push(slot),
                 Err(reason) => reason,
@@ -383,7 +385,7 @@ impl Handshaker {
         let accepted =
             Accepted { stream, peer, admission, limits_later: None, is_by_secure_port, identities };
         let given = self.tasks[self.next_reactor].push(ReactorTask::Serve(accepted));
-        given.map_err(|_| "too many connections at once".to_owned())
+        given.map_err(|_| "the client I/O thread is overloaded".to_owned())
     }
 
     fn refuse(&self, peer: std::net::SocketAddr, reason: &str) {
@@ -402,7 +404,7 @@ impl Handshaker {
                 self.waiting_bytes -= client.session.waiting_bytes();
                 self.free.push(slot);
                 if !client.is_refused {
-                    self.refuse(client.guest.accepted.peer, "it took too long");
+                    self.refuse(client.guest.accepted.peer, "the TLS handshake timed out");
                 }
             }
         }
@@ -416,7 +418,7 @@ impl Client {
         while self.session.phase() != Phase::Open {
             let bytes = if received.is_empty() {
                 match stream.read(scratch) {
-                    Ok(0) => return Err("the client has closed the connection".to_owned()),
+                    Ok(0) => return Err("the client closed the connection".to_owned()),
                     Ok(count) => &mut scratch[..count],
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -426,7 +428,7 @@ impl Client {
                 &mut received[..]
             };
             match self.session.receive(bytes, &mut self.plain, self.unsent.tail()) {
-                Ok(Phase::Ended) => return Err("the client has ended the connection".to_owned()),
+                Ok(Phase::Ended) => return Err("the client closed the TLS session".to_owned()),
                 Ok(_) => {}
                 Err(refusal) => {
                     let is_told = self.unsent.flush(stream).and_then(|_| stream.shutdown_write());
@@ -448,7 +450,7 @@ impl Client {
     fn discard_input(&mut self, scratch: &mut [u8]) -> Result<Progress, String> {
         for _ in 0..DISCARDED_READS {
             match self.guest.accepted.stream.read(scratch) {
-                Ok(0) => return Err("the client has closed the connection".to_owned()),
+                Ok(0) => return Err("the client closed the connection".to_owned()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error.to_string()),

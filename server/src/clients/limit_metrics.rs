@@ -27,43 +27,44 @@ pub fn families(limits: &Limits) -> Vec<Family> {
         family(
             "oxkeeper_unsent_bytes",
             "gauge",
-            "Memory that only unsent replies and events keep alive.",
+            "Memory used by responses and watch events that are waiting to be sent to clients.",
             plain(limits.unsent.used_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_limit_bytes",
             "gauge",
-            "The budget for oxkeeper_unsent_bytes.",
+            "Limit for oxkeeper_unsent_bytes (oxkeeper.maxUnsentBytes).",
             plain(limits.unsent.max_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_closed_connections_total",
             "counter",
-            "Connections that were closed for not keeping up while the budget was exceeded.",
+            "Slow client connections closed because oxkeeper.maxUnsentBytes was exceeded.",
             plain(limits.unsent.evictions() as f64),
         ),
         family(
             "oxkeeper_rate_limits_outdated",
             "gauge",
-            "1 while the file of rate limits is faulty, so that earlier rules are in force.",
+            "1 if the rate limits file is invalid or unreadable and the previous rules are still \
+             active.",
             plain(f64::from(u8::from(limits.rates.is_outdated.load(Relaxed)))),
         ),
         family(
             "oxkeeper_rate_limit_requests_total",
             "counter",
-            "Requests that a rule has covered.",
+            "Requests that matched a rate limit rule.",
             by_rule(|limit| limit.requests.load(Relaxed) as f64),
         ),
         family(
             "oxkeeper_rate_limit_exceeded_total",
             "counter",
-            "Requests that have exceeded a rate of a rule.",
+            "Requests that exceeded a rate limit rule.",
             by_rule(|limit| limit.exceeded.load(Relaxed) as f64),
         ),
         family(
             "oxkeeper_rate_limit_delay_seconds_total",
             "counter",
-            "Sum of the delays that a rule has imposed.",
+            "Total time by which a rate limit rule delayed requests.",
             by_rule(|limit| limit.delayed_ms.load(Relaxed) as f64 / 1e3),
         ),
     ];

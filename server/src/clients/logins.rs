@@ -54,8 +54,8 @@ fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
             && let Some(more) = gate.pass(clock::now_ms())
         {
             warn!(
-                "Too much work for a reactor: a client has to log in again. Give the server more \
-                 processors, or let fewer clients connect at once{more}"
+                "Dropped a SASL response because a client I/O thread is overloaded; the client \
+                 must authenticate again. Add CPUs, or reduce the connection rate{more}"
             );
         }
     }

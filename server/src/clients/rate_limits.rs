@@ -63,9 +63,11 @@ fn adopt(rates: &Rates, path: &Path, read: &Result<Vec<Rule>, RateLimitsError>) 
     match read {
         Ok(rules) => {
             rates.replace(rules);
-            info!("Rate limits from {}: {} in force", path.display(), rules.len());
+            info!("Loaded rate limits from {}: {} active", path.display(), rules.len());
         }
-        Err(error) => error!("{error}. The earlier rate limits stay in force"),
+        Err(error) => {
+            error!("Cannot reload the rate limits; the previous rules stay active: {error}")
+        }
     }
 }
 
@@ -81,11 +83,11 @@ fn report(rates: &Rates, reports: &mut Vec<Report>) {
             continue;
         }
         let (consequence, remedy) = match limit.rule.only_counts {
-            true => ("were only counted", "Remove mode=count to delay such requests"),
-            false => ("were delayed", "Raise the rate if the load is wanted"),
+            true => ("were counted but not delayed", "Remove mode=count to delay such requests"),
+            false => ("were delayed", "Raise the limit if this load is expected"),
         };
         warn!(
-            "The rate limit for {} is exceeded: {} requests {consequence}, the last one of session \
+            "Rate limit exceeded for {}: {} requests {consequence}, most recently from session \
              {}. {remedy}",
             limit.rule.subject,
             exceeded - before,

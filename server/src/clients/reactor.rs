@@ -412,10 +412,7 @@ impl Reactor {
                 self.deadlines.add(end_ms, id);
                 continue;
             }
-            debug!(
-                "Closing the connection from {}: nothing was read or written for too long",
-                JavaAddress(connection.peer)
-            );
+            debug!("Closing the connection from {}: idle timeout", JavaAddress(connection.peer));
             self.recorder.add(Counter::SessionlessConnectionsExpired, 1);
             self.close(front, id.slot);
         }

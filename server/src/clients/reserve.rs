@@ -105,9 +105,9 @@ impl Unknown {
         static REFUSED: Seldom = Seldom::new();
         if let Some(more) = REFUSED.allow() {
             warn!(
-                "Too many open files: the connection from /{} is closed, because {}. Find the host \
-                 with many connections (`cons`, /api/clients) and set maxClientCnxns, or raise the \
-                 limit (LimitNOFILE, ulimit -n){more}",
+                "Too many open files: closing the connection from /{} because {}. Find the host \
+                 with the most connections (`cons`, /api/clients) and set maxClientCnxns, or \
+                 raise the limit (LimitNOFILE, ulimit -n){more}",
                 self.peer.ip(),
                 self.supply
             );

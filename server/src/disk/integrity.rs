@@ -62,7 +62,7 @@ impl FileGuard {
                     self.store().release_space();
                     self.repair(true)
                 }),
-                _ => Err(io::Error::other("the files were damaged again")),
+                _ => Err(io::Error::other("more files were lost or corrupted during the repair")),
             };
             if let Err(error) = outcome {
                 let repair = Repair::Failed(error.to_string());
@@ -79,11 +79,11 @@ impl FileGuard {
             {
                 let (what, repair) = ("myid is missing".into(), Repair::Failed(error.to_string()));
                 services.health.set_file_damage(FileDamage { what, repair, ..damage });
-                return Err(io::Error::other(format!("myid cannot be restored: {error}")));
+                return Err(io::Error::other(format!("cannot restore myid: {error}")));
             }
             let (since_ms, repair) = (clock::now_ms(), Repair::Done);
             services.health.set_file_damage(FileDamage { since_ms, repair, ..damage });
-            info!("Data files are complete again");
+            info!("Data files are intact again");
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ impl FileGuard {
 
     fn pause_writer(&self) -> io::Result<PausedWriter> {
         let paused = PausedWriter::wait_for(&self.dispatcher, TIMEOUT);
-        paused.ok_or_else(|| io::Error::other("the log disk is full or stalled"))
+        paused.ok_or_else(|| io::Error::other("the transaction log disk is full or stalled"))
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -168,7 +168,7 @@ pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
     let found = FileDamage { what: damage.to_string(), since_ms, repair: Repair::Running };
     if earlier.is_none() {
-        warn!("Data files are damaged: {damage}. Trying to repair them");
+        warn!("Data files are missing or corrupt: {damage}. Trying to repair them");
         health.set_file_damage(found.clone());
     }
     (found, earlier.is_some())
@@ -193,7 +193,7 @@ pub fn repair_without_quorum(
     }
     replace_damaged(dispatcher, || match committed {
         Some(zxid) => snapshots.take_at(dispatcher, zxid),
-        None => Err(io::Error::other("a snapshot needs a quorum")),
+        None => Err(io::Error::other("cannot take a snapshot without a quorum")),
     })
 }
 
@@ -226,9 +226,10 @@ pub fn rescue(dispatcher: &Dispatcher) -> String {
     let end = config.snapshot_end(zxid, tree.digest());
     match store.rescue_writer(zxid).and_then(|writer| write_whole(&mut tree, writer, end)) {
         Ok(file) => format!(
-            "The tree was saved as {}, which no start loads. Restore it if no other copy exists",
+            "The in-memory data was saved as {}, which is not loaded at startup. Restore it if no \
+             other copy exists",
             config.directories().snapshots().join(file.name).display()
         ),
-        Err(error) => format!("The tree could not be saved: {error}"),
+        Err(error) => format!("The in-memory data could not be saved: {error}"),
     }
 }

@@ -29,7 +29,7 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
     match epochs.remember(server, committed, &begins, lost_log) {
         Ok(()) => Some(committed),
         Err(error) => {
-            warn!("What is committed could not be noted beside the epochs: {error}");
+            warn!("Cannot record the last committed zxid in oxkeeper.epochs: {error}");
             last
         }
     }

@@ -21,7 +21,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub fn purge(dispatcher: &Dispatcher) {
     info!("Purge task started.");
     if let Err(error) = verify_and_remove(dispatcher) {
-        warn!("The purge could not be done: {error}");
+        warn!("Failed to purge old snapshots and transaction logs: {error}");
     }
     info!("Purge task completed.");
 }
@@ -32,7 +32,7 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     let store = || unpoisoned(services.store.lock());
     let mut pacer = Pacer::new(dispatcher);
     let mut pause = || match services.is_stopping() {
-        true => Err(io::Error::other("the server is being stopped")),
+        true => Err(io::Error::other("the server is shutting down")),
         false => Ok(pacer.pause(PAUSE_PERCENT)),
     };
     loop {

@@ -98,7 +98,7 @@ pub fn recover_after_reload(
     prepare_tree(members, config.reconfig_enabled, tree, now);
     let orphaned = tree.orphaned_owners();
     for owner in &orphaned {
-        info!("Deleting the ephemerals of session {owner}, which is gone");
+        info!("Deleting orphaned ephemeral znodes: session {owner} no longer exists");
         tree.kill_session(*owner, last_zxid, &mut NoopSink);
     }
     info!(
@@ -109,7 +109,10 @@ pub fn recover_after_reload(
     if config.compatible_with == Some(ZooKeeperVersion::V3_4)
         && let Some(path) = tree.any_container_or_ttl_node()
     {
-        warn!("The tree has container or TTL znodes, which ZooKeeper 3.4 lacks, such as {path:?}");
+        warn!(
+            "Found container or TTL znodes, such as {path:?}, which ZooKeeper 3.4 does not \
+             support"
+        );
     }
     recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
     // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has
@@ -117,7 +120,7 @@ pub fn recover_after_reload(
     // too.
     if needs_snapshot || !orphaned.is_empty() {
         write_first_snapshot(config, &mut recovered, &recorder)
-            .map_err(Failure::of("the first snapshot cannot be written"))?;
+            .map_err(Failure::of("cannot write the initial snapshot"))?;
     }
     Ok(recovered)
 }
@@ -147,7 +150,8 @@ fn load(
     let mut replayed = Replayed::default();
     let report = |wrong: DigestMismatch| {
         error!(
-            "Digests are not matching at {}: {:#x} was announced, the tree has {:#x}",
+            "Digests are not matching at zxid {} during log replay: expected {:#x}, computed \
+             {:#x}",
             wrong.zxid, wrong.announced, wrong.actual
         );
     };

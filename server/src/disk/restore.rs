@@ -88,7 +88,7 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
     loop {
         // The rest could take an hour.
         if services.is_stopping() {
-            return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is being stopped"));
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is shutting down"));
         }
         match from.read(&mut piece) {
             Ok(0) => return file.sync_all(),
@@ -115,20 +115,20 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
     let end = reader.finish()?;
     let zxid = end
         .last_zxid
-        .ok_or_else(|| invalid("the snapshot does not say of which zxid it is".to_owned()))?;
+        .ok_or_else(|| invalid("the snapshot does not record its last zxid".to_owned()))?;
     if let Some(digest) = end.digest.filter(|digest| {
         config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
     }) && digest.digest != tree.digest()
     {
         return Err(invalid(format!(
-            "the digest of the snapshot is {:#x}, and it says {:#x}",
+            "snapshot digest mismatch: computed {:#x}, expected {:#x}",
             tree.digest(),
             digest.digest
         )));
     }
     let bytes = fs::metadata(&path)?.len();
     info!(
-        "The snapshot {zxid} to be restored has come: {bytes} bytes, {} znodes, {} sessions",
+        "Received snapshot {zxid} for restore: {bytes} bytes, {} znodes, {} sessions",
         tree.node_count(),
         tree.session_count()
     );
@@ -156,7 +156,8 @@ pub fn install(dispatcher: &Dispatcher, staged: &Staged) -> io::Result<()> {
     File::open(&directory)?.sync_all()?;
     unpoisoned(dispatcher.services.store.lock()).adopt_restored(zxid)?;
     info!(
-        "Restored to {}, which follows {zxid}: the files from before were put aside",
+        "Restored snapshot {}; new transactions continue after zxid {zxid}. The previous data \
+         files were moved aside",
         staged.zxid
     );
     Ok(())

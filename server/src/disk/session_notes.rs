@@ -73,8 +73,8 @@ pub fn run(dispatcher: &Dispatcher) {
             && !std::mem::replace(&mut has_warned, true)
         {
             warn!(
-                "{} cannot be written: {error}. Until it can, `oxkeeper history` lacks the \
-                 addresses of new sessions",
+                "Cannot write {}: {error}. Until this is fixed, `oxkeeper history` will not show \
+                 the client addresses of new sessions",
                 directory.join(names::SESSIONS).display()
             );
         }

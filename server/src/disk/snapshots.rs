@@ -149,14 +149,14 @@ impl SnapshotRequests {
             self.state.is_running.store(false, Ordering::SeqCst);
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                "this member is being synchronised",
+                "this server is syncing with the leader",
             ));
         }
         let (done, outcome) = sync_channel(1);
         let job = Job::begin(&mut tree, Some(done));
         drop(tree);
         self.submit(job);
-        outcome.recv().map_err(|_| io::Error::other("the snapshot's thread has ended"))?
+        outcome.recv().map_err(|_| io::Error::other("the snapshot thread has exited"))?
     }
 
     fn submit(&self, job: Job) {
@@ -207,7 +207,7 @@ impl Snapshots {
             Ok(file) => {
                 let elapsed_ms = begun.elapsed().as_millis() as i64;
                 info!(
-                    "Snapshot taken in {elapsed_ms} ms: {} of {} bytes",
+                    "Snapshot taken in {elapsed_ms} ms: {}, {} bytes",
                     file.name, file.size_bytes
                 );
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
@@ -216,7 +216,9 @@ impl Snapshots {
             // Java exits here. Nothing is lost, though: the earlier log stays, and the next
             // snapshot is tried.
             Err(error) => {
-                error!("The snapshot of {zxid} could not be written, the log is kept: {error}")
+                error!(
+                    "Failed to write snapshot {zxid}: {error}. The transaction logs are retained"
+                )
             }
         }
     }
@@ -235,7 +237,9 @@ impl Snapshots {
         let mut pacer = Pacer::new(dispatcher);
         let mut rest = |percents: [u32; 3]| {
             if self.state.is_cancelled.load(Ordering::SeqCst) {
-                return Err(io::Error::other("another history takes the place of this one"));
+                return Err(io::Error::other(
+                    "cancelled because a sync with the leader is replacing the local data",
+                ));
             }
             let urgency = self.state.urgency.load(Ordering::Relaxed) as usize;
             Ok(pacer.pause(percents[urgency.min(2)]))

@@ -36,7 +36,7 @@ pub fn begin(
     let begun = Instant::now();
     while dispatcher.tree().last_zxid() < through {
         if begun.elapsed() > APPLY_TIMEOUT || services.is_stopping() {
-            return Err(io::Error::other(format!("{through} is not applied yet")));
+            return Err(io::Error::other(format!("zxid {through} has not been applied yet")));
         }
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -48,6 +48,6 @@ pub fn begin(
     if services.status.get().is_serving() || dispatcher.leads() {
         Ok(stream)
     } else {
-        Err(io::Error::other("this server has left its quorum"))
+        Err(io::Error::other("this server is no longer part of a quorum"))
     }
 }

@@ -176,7 +176,7 @@ impl TransactionWriter {
             }
         }
         match self.ledger.close() {
-            Ok(()) => info!("The transaction log is closed"),
+            Ok(()) => info!("Closed the transaction log"),
             Err(failure) => die(&failure.reason),
         }
     }
@@ -281,8 +281,8 @@ impl TransactionWriter {
                 // meanwhile.
                 Err(AppendError::NoSpace) if self.dispatcher.links.is_some() => {
                     warn!(
-                        "No space left for the transaction log: nothing is acknowledged until \
-                         there is room again"
+                        "No space left for the transaction log: this server acknowledges no \
+                         proposals until disk space is freed"
                     );
                     self.tell_health(Space::None);
                     let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
@@ -290,14 +290,14 @@ impl TransactionWriter {
                         return Appended::No;
                     }
                     self.tell_health(Space::Free);
-                    info!("There is room for the transaction log again");
+                    info!("Disk space for the transaction log is available again");
                 }
                 Err(AppendError::NoSpace) => {
                     // A standalone server refuses writes from here on, and continues to serve
                     // reads.
                     warn!(
-                        "No space left for the transaction log: writes are refused until there is \
-                         room again"
+                        "No space left for the transaction log: writes are refused until disk \
+                         space is freed"
                     );
                     self.tell_health(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
@@ -356,8 +356,8 @@ impl TransactionWriter {
         };
         if let Err(error) = stored {
             error!(
-                "The configuration cannot be written beside zoo.cfg, and a restart will begin \
-                 with the old one: {error}"
+                "Cannot save the dynamic configuration next to zoo.cfg: {error}. After a restart, \
+                 this server will start with the previous configuration"
             );
         }
     }
@@ -391,7 +391,7 @@ impl TransactionWriter {
                 dispatcher.handle(dispatcher.services.now(), [Input::CutRefused])
             }
             Ok(Stepped::SnapshotRefused(reason)) => {
-                error!("The leader is left, and the history stays what it was: {reason}");
+                error!("Sync with the leader aborted, local data unchanged: {reason}");
                 let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
                 dispatcher
                     .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
@@ -399,7 +399,7 @@ impl TransactionWriter {
             Err(failure) => {
                 if integrity::first_damage(&dispatcher).is_some() {
                     self.snapshots.cancel();
-                    error!("Data files are damaged. {}", integrity::rescue(&dispatcher));
+                    error!("Data files are missing or corrupt. {}", integrity::rescue(&dispatcher));
                 }
                 die(&failure.reason)
             }
@@ -510,7 +510,7 @@ pub fn prepare_space(work: Receiver<ZeroAhead>) {
         match work.run() {
             Ok(()) => has_warned = false,
             Err(error) if !std::mem::replace(&mut has_warned, true) => {
-                warn!("Space for the transaction log could not be prepared: {error}");
+                warn!("Cannot preallocate space for the transaction log: {error}");
             }
             Err(_) => {}
         }
@@ -520,8 +520,8 @@ pub fn prepare_space(work: Receiver<ZeroAhead>) {
 /// Ends the process. After a failed write or sync nothing may be written or acknowledged any more.
 fn die(reason: &str) -> ! {
     error!(
-        "Severe unrecoverable error, from the transaction log: {reason}. Exiting without writing \
-         anything more"
+        "Severe unrecoverable error, from the transaction log: {reason}. Exiting without further \
+         writes"
     );
     std::process::exit(1);
 }

@@ -457,7 +457,7 @@ impl Dispatcher {
         }
         for mismatch in &effects.digest_mismatches {
             error!(
-                "The digest of transaction {} is {:#x}, its writer announced {:#x}",
+                "Digest mismatch at zxid {}: computed {:#x}, expected {:#x}",
                 mismatch.zxid, mismatch.actual, mismatch.announced
             );
         }
@@ -569,10 +569,13 @@ impl Dispatcher {
     /// Describes the state for a thread dump, without waiting for a lock.
     pub fn summary(&self) -> String {
         let core = match self.core.try_lock() {
-            Ok(core) => format!("{:?}, {} requests in work", core.peer().role(), core.in_flight()),
-            Err(_) => "the core is held by a thread".to_owned(),
+            Ok(core) => {
+                format!("{:?}, {} outstanding requests", core.peer().role(), core.in_flight())
+            }
+            Err(_) => "state unavailable (the write pipeline is locked)".to_owned(),
         };
-        let tree = if self.tree.try_read().is_ok() { "" } else { ", the tree is held for writing" };
+        let tree =
+            if self.tree.try_read().is_ok() { "" } else { ", the data tree is write-locked" };
         format!("{core}{tree}{}", if self.services.is_stopping() { ", stopping" } else { "" })
     }
 }
@@ -608,7 +611,7 @@ impl Host for Dispatcher {
     fn move_client_port(&self, address: SocketAddr) {
         // The first reactor has the listener.
         if !self.reactors[0].move_port(address) {
-            error!("Too many connections at once: clients cannot be moved to {address}");
+            error!("Cannot move the client port to {address}: the client I/O thread is overloaded");
         }
     }
 }

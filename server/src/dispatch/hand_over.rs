@@ -42,7 +42,8 @@ pub fn ask(dispatcher: &Dispatcher, wish: Wish) -> bool {
         }
         to
     };
-    info!("An operator wants this server to {wish:?}");
+    let direction = if wish == Wish::Lead { "to" } else { "away from" };
+    info!("Requesting a leadership transfer {direction} this server");
     dispatcher
         .handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);
     true
@@ -68,7 +69,10 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             .any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0))
     };
     if !waits_for(CLIENTS_LIMIT, || !has_clients()) {
-        info!("Some clients have requests that take long: their connections end without an answer");
+        info!(
+            "Timed out waiting for outstanding requests at shutdown; closing their connections \
+             without a response"
+        );
     }
     let leads = || dispatcher.services.status.get().leads_ensemble();
     if leads() {
@@ -77,7 +81,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             [Input::HandOver { departure: Departure::Stop, to: None }],
         );
         if !waits_for(LEADER_LIMIT, || !leads()) {
-            warn!("Stopping as the leader, since nobody has taken over");
+            warn!("Leadership transfer timed out; shutting down while still the leader");
         }
     }
 }

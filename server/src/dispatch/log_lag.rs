@@ -27,7 +27,11 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
         peer.role() == Role::Leading && peer.is_serving() && !peer.is_handing_over()
     };
     if must_resign {
-        warn!("The transaction log is {} MiB behind; giving up the leadership", bytes >> 20);
+        warn!(
+            "Stepping down as leader: {} MiB of transactions are waiting to be written to the \
+             local transaction log",
+            bytes >> 20
+        );
         let resign = Input::HandOver { departure: Departure::Resign, to: None };
         dispatcher.handle(services.now(), [resign]);
     }

@@ -52,8 +52,8 @@ impl Listeners {
         match (address(&self.plain), address(&self.secure)) {
             (Some(plain), Some(secure)) => format!("{begins} {plain}, and with TLS on {secure}"),
             (Some(plain), None) => format!("{begins} {plain}"),
-            (None, Some(secure)) => format!("{begins} {secure}, with TLS alone"),
-            (None, None) => "Serving the other members, without a port for clients".to_owned(),
+            (None, Some(secure)) => format!("{begins} {secure} (TLS only)"),
+            (None, None) => "Started without a client port".to_owned(),
         }
     }
 }
@@ -71,19 +71,23 @@ fn bind(
     option: &str,
 ) -> Result<Listener, Failure> {
     if let Some(inherited) = sockets.take(option) {
-        return Listener::adopt(inherited).map_err(Failure::of("an inherited port"));
+        return Listener::adopt(inherited)
+            .map_err(Failure::of("cannot reuse a listening socket after the reload"));
     }
     info!("binding to port {shown}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
         let remedy = match error.kind() {
             std::io::ErrorKind::AddrInUse => {
-                format!(": another program listens there; end it, or change {option}")
+                format!("; stop the process that listens on this port, or change {option}")
             }
             std::io::ErrorKind::AddrNotAvailable => {
-                format!(": this machine does not have the address now; see {option}Address")
+                format!("; the address is not assigned to this machine, so check {option}Address")
             }
             std::io::ErrorKind::PermissionDenied => {
-                format!(": ports below 1024 need a privilege; change {option}")
+                format!(
+                    "; ports below 1024 require CAP_NET_BIND_SERVICE, so grant it or change \
+                     {option}"
+                )
             }
             _ => String::new(),
         };

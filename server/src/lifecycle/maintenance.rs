@@ -153,7 +153,7 @@ impl Maintenance {
             .spawn(move || purge(&dispatcher))
         {
             Ok(purge) => self.purge = Some(purge),
-            Err(error) => warn!("No thread for the purge: {error}"),
+            Err(error) => warn!("Cannot start the purge thread: {error}"),
         }
     }
 }

@@ -65,7 +65,7 @@ pub fn serve(
     heritage: Option<Heritage>,
 ) -> Result<(), Failure> {
     let audit = AuditLog::open(&config.operator)
-        .map_err(Failure::of("the audit log cannot be opened"))?
+        .map_err(Failure::of("cannot open the audit log"))?
         .map(Arc::new);
     if let (Some(ensemble), Some(config_file)) = (&config.ensemble, &config.config_file)
         && config.reconfig_enabled
@@ -271,7 +271,7 @@ impl Opened {
             store.clone(),
             LedgerOptions { tree: config.tree_options(), log: config.log_options() },
         )
-        .map_err(Failure::of("the transaction log cannot be opened"))?;
+        .map_err(Failure::of("cannot open the transaction log"))?;
         let core_options = config.core_options();
         let reports = core_options.reports.clone();
         let core = match peer {
@@ -380,7 +380,9 @@ impl Opened {
             replayed,
             dynamic_files: services.config.dynamic_files(),
         };
-        to_log.send(writer).map_err(|_| Failure::unexpected("the transaction writer is gone"))?;
+        to_log
+            .send(writer)
+            .map_err(|_| Failure::unexpected("the transaction log thread exited during startup"))?;
         // As in Java, a start ends with a snapshot, except for members: their trees may hold
         // transactions that were never committed.
         if is_snapshot_old && dispatcher.links.is_none() {
@@ -409,7 +411,7 @@ impl Opened {
             start_peers(&mut threads, &dispatcher, sockets)?;
         }
         info!(
-            "{ready} after {} ms with {} reactors",
+            "{ready} after {} ms with {} reactors (client I/O threads)",
             begun.elapsed().as_millis(),
             dispatcher.reactors.len()
         );
@@ -472,7 +474,7 @@ impl Server {
                 None
             }
             End::Restore => {
-                info!("A snapshot is to be restored: starting anew");
+                info!("Restarting the server to restore a snapshot");
                 Some(notifier)
             }
         };
@@ -486,23 +488,24 @@ impl Server {
         let last = dispatcher.tree().last_zxid();
         let damage = unpoisoned(services.store.lock()).check();
         match damage.as_deref() {
-            Ok([]) => info!("Shutdown complete: everything is on disk through {last}"),
+            Ok([]) => info!("Shutdown complete: all transactions up to zxid {last} are on disk"),
             Ok([damage, ..]) if notifier.is_none() => {
                 let outcome = rescue(&dispatcher);
                 return Err(Failure::unexpected(format!(
-                    "Shutdown at zxid {last} with damaged data files: {damage}. {outcome}"
+                    "Shutdown at zxid {last} with missing or corrupt data files: {damage}. \
+                     {outcome}"
                 )));
             }
             Ok([damage, ..]) => error!("Shutdown complete at zxid {last}, but {damage}"),
             Err(error) => {
-                warn!("Shutdown complete at zxid {last}; cannot check the files: {error}")
+                warn!("Shutdown complete at zxid {last}; cannot check the data files: {error}")
             }
         }
         // A signal may have come while a snapshot was staged.
         let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
         restore::install(&dispatcher, &staged).map_err(|error| {
             Failure::unexpected(format!(
-                "the snapshot {} could not be put in place: {error}",
+                "cannot install the restored snapshot {}: {error}",
                 staged.zxid
             ))
         })?;
@@ -531,8 +534,8 @@ fn open_peer(
             .map_err(unexpected)?;
     if replayed.has_diverged {
         warn!(
-            "The files do not make the tree that their last transaction announces: this server \
-             has no vote before a leader has sent it a snapshot"
+            "Digest mismatch after recovery: this server will not vote until it has received a \
+             snapshot from the leader"
         );
         durable.distrust_tree();
     }
@@ -609,19 +612,18 @@ fn log_options(config: &ServerConfig) {
 /// crowd of clients exhausts.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    let shown = |files: Option<u64>| files.map_or("none".to_owned(), |files| files.to_string());
+    let shown =
+        |files: Option<u64>| files.map_or("unlimited".to_owned(), |files| files.to_string());
     let highest = oxkeeper_kernel::resources::highest_file_limit();
     if limit.current == highest {
         return;
     }
     match setrlimit(Resource::Nofile, Rlimit { current: highest, ..limit }) {
-        Ok(()) => info!(
-            "Open files: the limit of {} is raised to {}",
-            shown(limit.current),
-            shown(highest)
-        ),
+        Ok(()) => {
+            info!("Raised the open file limit from {} to {}", shown(limit.current), shown(highest))
+        }
         Err(error) => warn!(
-            "Open files: the limit of {} cannot be raised to {}: {error}",
+            "Cannot raise the open file limit from {} to {}: {error}",
             shown(limit.current),
             shown(highest)
         ),

@@ -13,5 +13,5 @@ pub fn catch() -> Result<Signals, Failure> {
     let signals = [SIGTERM, SIGINT, SIGHUP]
         .into_iter()
         .filter(|&signal| signal == SIGTERM || !oxkeeper_kernel::process::ignores(signal));
-    Signals::new(signals).map_err(Failure::of("cannot wait for signals"))
+    Signals::new(signals).map_err(Failure::of("cannot set up signal handling"))
 }

@@ -23,38 +23,38 @@ static SERVER: Mutex<Weak<Dispatcher>> = Mutex::new(Weak::new());
 
 /// The purpose of each thread, by the beginning of its name. The kernel keeps 15 bytes of a name.
 const PURPOSES: &[(&str, &str)] = &[
-    ("NIOWorkerThread", "serves connections: reads requests, answers reads, sends replies"),
-    ("TlsHandshake", "makes TLS handshakes of clients"),
-    ("SaslLogin", "lets clients log in with Kerberos"),
-    ("CertReload", "reads changed certificates"),
-    ("RateLimits", "reads changed rate limits"),
-    ("SyncThread:0", "writes and syncs the transaction log, applies what is committed"),
+    ("NIOWorkerThread", "handles client I/O: receives requests, serves reads, sends responses"),
+    ("TlsHandshake", "performs TLS handshakes with clients"),
+    ("SaslLogin", "authenticates Kerberos clients"),
+    ("CertReload", "reloads changed certificates and CRLs"),
+    ("RateLimits", "reloads the rate limits file"),
+    ("SyncThread:0", "writes and fsyncs the transaction log, applies committed transactions"),
     ("Snapshot Thread", "writes snapshots"),
-    ("snapshot-read", "reads a snapshot back"),
-    ("ZeroAhead", "prepares space for the transaction log"),
-    ("Release", "gives back the space of deleted files"),
-    ("Milestones", "records what is committed"),
+    ("snapshot-read", "reads ahead in a snapshot file"),
+    ("ZeroAhead", "preallocates transaction log files"),
+    ("Release", "frees the disk space of deleted files"),
+    ("Milestones", "records the last committed zxid, checks the data files"),
     ("PurgeTask", "deletes old snapshots and logs"),
     ("SessionTracker", "expires sessions, reaps containers and TTL nodes"),
-    ("Resources", "looks at free disk space, descriptors and memory"),
-    ("CommandThread", "answers four-letter words"),
-    ("ReportThread", "answers four-letter words with long answers"),
-    ("QuorumPeer", "talks to the other members"),
-    ("Heartbeats", "sends and answers signs of life, and carries votes"),
-    ("LearnerHandler", "brings a learner up to date"),
-    ("Inquiries", "answers who, disconnect and endsession of the command line"),
-    ("Answers", "tells other members about the clients of this one"),
-    ("Endings", "ends sessions at the order of an operator"),
-    ("Resolver", "looks up the address of a member"),
-    ("SessionNotes", "notes the addresses and identities of sessions"),
-    ("HugePages", "moves the tree into huge pages"),
-    ("Watchdog", "tells systemd that the server is alive"),
-    ("admin", "serves the AdminServer's pages"),
+    ("Resources", "monitors disk space, file descriptors and memory"),
+    ("CommandThread", "answers four-letter commands"),
+    ("ReportThread", "answers four-letter commands that have large output"),
+    ("QuorumPeer", "runs leader election and replication"),
+    ("Heartbeats", "exchanges heartbeats and votes with the other servers"),
+    ("LearnerHandler", "syncs a follower or observer"),
+    ("Inquiries", "handles the CLI commands who, disconnect and endsession"),
+    ("Answers", "answers other servers' queries about local clients"),
+    ("Endings", "closes sessions for the endsession command"),
+    ("Resolver", "resolves the host name of another server"),
+    ("SessionNotes", "records the client addresses and identities of sessions"),
+    ("HugePages", "moves the data tree into huge pages"),
+    ("Watchdog", "sends keep-alives to the systemd watchdog"),
+    ("admin", "serves AdminServer requests"),
     ("metrics", "serves metrics to Prometheus"),
     ("Signals", "receives signals"),
     ("ReloadCallers", "answers `oxkeeper reload`"),
-    ("Deadlines", "closes connections for which a reload takes too long"),
-    ("Signal Dispatch", "writes this"),
+    ("Deadlines", "disconnects clients before a slow reload lets their sessions expire"),
+    ("Signal Dispatch", "prints thread dumps"),
 ];
 
 /// Prints a dump for each SIGQUIT from now on.
@@ -87,12 +87,12 @@ fn dump() -> String {
     );
     let threads = threads::all();
     if threads.is_empty() {
-        text.push_str("\nThis system does not list the threads of a process.\n");
+        text.push_str("\nListing threads is not supported on this platform.\n");
     }
     text.extend(threads.iter().map(describe));
     let server = unpoisoned(SERVER.lock()).upgrade();
-    let state = server
-        .map_or_else(|| "not serving yet, or no longer".to_owned(), |server| server.summary());
+    let state =
+        server.map_or_else(|| "starting or shutting down".to_owned(), |server| server.summary());
     let _ = write!(text, "\nServer: {state}\n\n");
     text
 }
@@ -100,11 +100,11 @@ fn dump() -> String {
 fn describe(Thread { id, name, processor_time, activity }: &Thread) -> String {
     let name = if *id == process::id() { "main" } else { name };
     let purpose = match name {
-        "main" => "starts the server, waits for the signal that stops it",
+        "main" => "starts the server, then waits for a shutdown or reload signal",
         _ => PURPOSES
             .iter()
             .find(|(beginning, _)| name.starts_with(beginning))
-            .map_or("helps", |(_, purpose)| purpose),
+            .map_or("helper thread", |(_, purpose)| purpose),
     };
     let seconds = processor_time.as_secs_f64();
     format!("\n\"{name}\" tid={id} cpu={seconds:.2}s {activity}\n    {purpose}\n")
@@ -119,8 +119,8 @@ mod tests {
     fn a_thread_is_described_with_its_purpose() {
         let (own, other) = (process::id(), process::id() + 1);
         for (id, name, shown, purpose) in [
-            (other, "SyncThread:0", "SyncThread:0", "writes and syncs"),
-            (other, "unknown", "unknown", "helps\n"),
+            (other, "SyncThread:0", "SyncThread:0", "writes and fsyncs"),
+            (other, "unknown", "unknown", "helper thread\n"),
             (own, "oxkeeper", "main", "starts the server"),
         ] {
             let (processor_time, activity) = (Duration::from_millis(1270), "running".to_owned());

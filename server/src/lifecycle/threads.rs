@@ -87,7 +87,7 @@ pub fn start_helpers(
         links.container_search.get_or_init(|| Box::new(search));
         let take_snapshot = move |through, wait| match dispatcher.upgrade() {
             Some(dispatcher) => streaming::begin(&dispatcher, through, wait),
-            None => Err(std::io::Error::other("the server is being stopped")),
+            None => Err(std::io::Error::other("the server is shutting down")),
         };
         links.snapshotter.get_or_init(|| Box::new(take_snapshot));
     }

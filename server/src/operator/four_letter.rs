@@ -48,7 +48,10 @@ impl FourLetterWords {
         thread::scope(move |scope| {
             let builder = thread::Builder::new().name("ReportThread".to_owned());
             if let Err(error) = builder.spawn_scoped(scope, answer_long) {
-                warn!("Short four-letter words will wait behind long ones: no thread: {error}");
+                warn!(
+                    "Cannot start ReportThread: {error}. Four-letter commands with large output \
+                     will delay the others"
+                );
             }
             for question in questions {
                 if !may_be_long(question.command) || !words.whitelist.allows(question.command) {
@@ -79,8 +82,8 @@ impl FourLetterWords {
             && let Some(more) = DROPPED.allow()
         {
             warn!(
-                "The answer to {} is dropped: its reactor has too much to do. Ask again, or ask \
-                 the AdminServer{more}",
+                "Dropped the response to the four-letter command {}: the client I/O thread is \
+                 overloaded. Retry, or use the AdminServer{more}",
                 question.command.name()
             );
         }
@@ -138,8 +141,8 @@ impl FourLetterWords {
             && let Some(more) = CUT_OFF.allow()
         {
             warn!(
-                "The answer to {name} was cut off after {} bytes. The AdminServer's \
-                 /commands/{name} has no such limit{more}",
+                "Truncated the output of {name} after {} bytes. Use the AdminServer's \
+                 /commands/{name} for the full output{more}",
                 text.len(),
                 name = command.name()
             );

@@ -63,10 +63,10 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
     if !trusts_clients(config) {
         if let Some(more) = OTHER_STORES.allow() {
             warn!(
-                "x509 is refused by the AdminServer: ssl.trustStore.location and \
-                 ssl.quorum.trustStore.location must name the same file for it, and so must \
-                 ssl.revocationList.location, if it is set, and \
-                 ssl.quorum.revocationList.location{more}"
+                "The AdminServer rejected x509 authentication. To enable it, set \
+                 ssl.trustStore.location and ssl.quorum.trustStore.location to the same file; if \
+                 ssl.revocationList.location is set, ssl.quorum.revocationList.location must \
+                 match it too{more}"
             );
         }
         return None;

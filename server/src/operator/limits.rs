@@ -180,7 +180,7 @@ fn could_recur(frame: &LongFrame, tree: &Tree) -> bool {
 /// Names the operation and the client. The port is left out: a client that refuses a reply connects
 /// again and again, and that is one finding.
 fn describe(LongFrame { op, path, peer, session, .. }: &LongFrame) -> String {
-    let (op, host) = (op.name().unwrap_or("of an unknown kind"), peer.ip().to_canonical());
+    let (op, host) = (op.name().unwrap_or("(unknown operation)"), peer.ip().to_canonical());
     let path = path.as_ref().map_or(String::new(), |path| format!(" {path}"));
     format!("{op}{path} from {host} (session {session})")
 }

@@ -74,7 +74,7 @@ impl MetricsServer {
             message: format!(
                 "Cannot boot MetricsProvider \
                  org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider on {shown}, \
-                 port {port}: {error} ({option} sets another port)"
+                 port {port}: {error} (set {option} to use another port)"
             ),
         };
         let listener = sockets.for_http(option, address, port).map_err(refuse)?;

@@ -168,7 +168,10 @@ fn session_of(text: &str) -> Option<SessionId> {
 fn parse_session(text: &str) -> Result<SessionId, Refusal> {
     session_of(text).ok_or_else(|| {
         let text = shortened(text, 40);
-        Refusal(400, format!("{text:?} is no session id: one looks like 0x100000a2b3c0001."))
+        Refusal(
+            400,
+            format!("Invalid session id {text:?}: expected a value such as 0x100000a2b3c0001."),
+        )
     })
 }
 

@@ -100,11 +100,15 @@ impl LoginBook {
 
     fn objection_to_keytab(&self, before: &Value) -> Option<&'static str> {
         match &self.authority {
-            Authority::Nobody => Some("clients can no longer log in by SASL"),
-            Authority::Passwords(_) => (!before.is_null()).then_some("Kerberos is switched off"),
-            Authority::Keytab { .. } if before.is_null() => Some("logins now need Kerberos"),
+            Authority::Nobody => Some("SASL authentication is now disabled"),
+            Authority::Passwords(_) => {
+                (!before.is_null()).then_some("Kerberos authentication is now disabled")
+            }
+            Authority::Keytab { .. } if before.is_null() => {
+                Some("SASL authentication now requires Kerberos")
+            }
             Authority::Keytab { principal, .. } if before["principal"] != **principal => {
-                Some("the server has another Kerberos principal")
+                Some("the server's Kerberos principal has changed")
             }
             Authority::Keytab { keys, .. } => {
                 // A rotation appends keys, and tickets for the earlier ones stay valid.
@@ -120,15 +124,15 @@ impl LoginBook {
         match (login["password"].as_str(), self.hash(name)) {
             (Some(_), None) => return Some("its SASL user has been removed"),
             (Some(before), Some(now)) if before != now => {
-                return Some("its SASL user has another password");
+                return Some("the password of its SASL user has changed");
             }
             _ => {}
         }
         match self.rights_of(name) {
             Some((id, is_super)) if login["id"] == *id => {
-                (login["is_super"] != is_super).then_some("superUser has changed for it")
+                (login["is_super"] != is_super).then_some("superUser has changed for this user")
             }
-            _ => Some("the rules for names no longer give it the same id"),
+            _ => Some("the principal mapping rules no longer give it the same SASL id"),
         }
     }
 
@@ -208,11 +212,11 @@ mod tests {
         let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
         for (authority, super_users, expected) in [
             (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
-            (passwords(r#"user_a="9" user_b="2""#), &[], "another password"),
+            (passwords(r#"user_a="9" user_b="2""#), &[], "password of its SASL user"),
             (passwords(r#"user_b="2""#), &[], "removed"),
             (passwords(r#"user_a="1""#), &["a"], "superUser"),
-            (keytab("zk/h", "keys"), &[], "need Kerberos"),
-            (Authority::Nobody, &[], "no longer log in"),
+            (keytab("zk/h", "keys"), &[], "requires Kerberos"),
+            (Authority::Nobody, &[], "SASL authentication is now disabled"),
         ] {
             let found = objection(&before, "a", &book(authority, false, super_users));
             assert!(found.contains(expected), "{found:?} instead of {expected:?}");
@@ -224,11 +228,11 @@ mod tests {
         for (name, authority, removes_host, expected) in [
             ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
             ("app@A", keytab("zk/h", "keys"), true, "none"),
-            ("app/h@A", keytab("zk/h", "keys"), true, "same id"),
+            ("app/h@A", keytab("zk/h", "keys"), true, "same SASL id"),
             ("app@A", keytab("zk/h", "other keys"), false, "replaced"),
             ("app@A", keytab("zk/h", "key"), false, "replaced"),
-            ("app@A", keytab("zk/g", "keys"), false, "another Kerberos principal"),
-            ("app@A", passwords(r#"user_app="1""#), false, "switched off"),
+            ("app@A", keytab("zk/g", "keys"), false, "Kerberos principal has changed"),
+            ("app@A", passwords(r#"user_app="1""#), false, "Kerberos authentication is now"),
         ] {
             let before = book(keytab("zk/h", "keys"), false, &[]);
             let found = objection(&before, name, &book(authority, removes_host, &[]));

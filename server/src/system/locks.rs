@@ -25,7 +25,7 @@ thread_local! {
 pub fn assert_without_tree() {
     debug_assert!(
         !HOLDS_TREE.get(),
-        "a thread that holds the tree takes neither the core nor the tree again"
+        "lock order: a thread that holds the tree lock must not lock the core or the tree"
     );
 }
 

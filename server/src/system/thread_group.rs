@@ -74,7 +74,7 @@ impl ThreadGroup {
             stop();
             thread.thread().unpark();
             if thread.join().is_err() {
-                warn!("A thread ended with a panic");
+                warn!("A server thread panicked");
             }
         }
     }

@@ -27,9 +27,8 @@ impl Reactor {
                 && let Some(more) = self.crowd_gate.pass(now.mono_ms)
             {
                 warn!(
-                    "Too many connections at once: the one from {} is closed, since its reactor is \
-                     far behind. Give the server more processors, or set \
-                     connection_throttle_tokens{more}",
+                    "Closing the new connection from {}: its client I/O thread is overloaded. Add \
+                     CPUs, or set connection_throttle_tokens{more}",
                     JavaAddress(peer)
                 );
             }
@@ -78,7 +77,10 @@ impl Reactor {
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest)
         {
-            warn!("The connection from {} cannot be polled: {error}", JavaAddress(accepted.peer));
+            warn!(
+                "Cannot poll the connection from {}; closing it: {error}",
+                JavaAddress(accepted.peer)
+            );
             front.closed(slot);
             return None;
         }

@@ -238,7 +238,7 @@ impl Reactor {
             Ok(ReadOutcome::BadLength(length)) => {
                 let limit = if max_frame > max_buffer && i64::from(length) > max_frame as i64 {
                     format!(
-                        "{max_frame}, the limit for a multi-read of ClickHouse; other requests are \
+                        "{max_frame}, the limit for a ClickHouse multi-read; other requests are \
                          limited by "
                     )
                 } else {

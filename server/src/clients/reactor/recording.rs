@@ -54,29 +54,37 @@ impl Reactor {
         let Some(more) = self.slow_gate.pass(now_ms) else { return };
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
         let sync_ms = self.services.slow_sync.delayed(now_ms, latency_ms);
-        let behind =
-            if op.is_read() { ", and it waited behind a write of its session" } else { "" };
+        let behind = if op.is_read() {
+            ", and this read was queued behind a write of the same session"
+        } else {
+            ""
+        };
         let cause = match (wait, sync_ms, heavy) {
             (Some(Wait::Commit), Some(sync_ms), _) => {
-                format!("a sync of the log took {sync_ms} ms{behind}")
+                format!("an fsync of the transaction log took {sync_ms} ms{behind}")
             }
             (Some(Wait::Commit), None, _) => format!(
-                "no sync of the log took long; {} requests are in work{behind}",
+                "it waited for a commit, with no slow local fsync; {} requests are \
+                 outstanding{behind}",
                 self.dispatcher.core().in_flight()
             ),
             (Some(Wait::RateLimit), ..) => "a rate limit delayed it".to_owned(),
             (Some(Wait::Memory), ..) => {
-                "it waited for memory, since unsent replies exceed oxkeeper.maxUnsentBytes"
+                "it waited for memory because unsent responses exceed oxkeeper.maxUnsentBytes"
                     .to_owned()
             }
-            (None, ..) => "it took that long to answer".to_owned(),
+            (None, ..) => "the time was spent processing it".to_owned(),
             (Some(_), _, Some((other, address, _))) if other != session => format!(
-                "its reactor was busy, last with session {other} from {}",
+                "its I/O thread was busy, most recently with session {other} from {}",
                 JavaAddress(address)
             ),
-            (Some(_), _, Some(_)) => "it waited behind costly requests of its session".to_owned(),
+            (Some(_), _, Some(_)) => {
+                "it was queued behind expensive requests of the same session".to_owned()
+            }
             (Some(_), _, None) => {
-                "it waited for its turn, or until its client had taken earlier replies".to_owned()
+                "it was queued behind other requests, or the client was slow to read earlier \
+                 responses"
+                    .to_owned()
             }
         };
         let path = if path.is_empty() { path } else { format!(", path {path}") };

@@ -45,7 +45,10 @@ impl TransactionWriter {
     #[cold]
     fn wait_at_gate(&mut self, first: Zxid) -> bool {
         let dispatcher = self.dispatcher.clone();
-        warn!("The transaction log is lost: no write is acknowledged until a new one can be begun");
+        warn!(
+            "The transaction log is missing or was replaced: no writes are acknowledged until a \
+             new log file can be created"
+        );
         if let Some(check_files) = &*unpoisoned(dispatcher.milestones.lock()) {
             let _ = check_files.send(());
         }
@@ -61,7 +64,7 @@ impl TransactionWriter {
             }
             std::thread::sleep(INTERVAL);
         }
-        info!("The transaction log can be written again");
+        info!("The transaction log is writable again");
         dispatcher.handle(dispatcher.services.now(), is_refused.then_some(Input::SpaceIsBack));
         !is_refused
     }

@@ -65,34 +65,35 @@ impl<'a> Judge<'a> {
         let has_changed = |name: &str| self.before[name] != self.now[name];
         if has_changed("session_secret") {
             return Some(
-                "oxkeeper.session.secretFile has changed, and with it the session's password",
+                "oxkeeper.session.secretFile has changed, which invalidates the session password",
             );
         }
         for id in ids_of("digest", identities) {
             if has_changed("digest") {
-                return Some("digests are disabled, or have another algorithm");
+                return Some("digest authentication was disabled, or its algorithm has changed");
             }
             if (self.before["super_digest"] == id) != (self.now["super_digest"] == id) {
-                return Some("superDigest has changed for it");
+                return Some("superDigest has changed for this user");
             }
         }
         let has_login = ids_of("sasl", identities).next().is_some();
         for id in ids_of("sasl", identities) {
-            let objection = *self.logins.get(id).unwrap_or(&Some("its SASL login is unknown"));
+            let objection =
+                *self.logins.get(id).unwrap_or(&Some("its SASL identity cannot be revalidated"));
             if objection.is_some() {
                 return objection;
             }
         }
         if has_login && has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false {
-            return Some("the authProvider for SASL has been removed");
+            return Some("the SASL authProvider has been removed");
         }
         let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
         if is_login_over && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
-            return Some("its SASL login has failed, and allowSaslFailedClients is off");
+            return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");
         }
         // Under unchanged rules it is a new client, which is about to authenticate.
         (has_changed("enforced") && !self.schemes.admits(identities))
-            .then_some("it lacks the authentication that is now enforced")
+            .then_some("it has not authenticated with a scheme that is now required")
     }
 }
 

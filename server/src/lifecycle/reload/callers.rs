@@ -49,7 +49,9 @@ impl Outcome {
         let counts = format!("{kept} connections kept, {closed} closed");
         let (exit_code, result) = match failure {
             None => (0, format!("Reloaded after a pause of {pause_ms} ms: {counts}")),
-            Some(why) => (EXIT_NO_RESULT, format!("Reload failed: {why}. See its log\n{counts}")),
+            Some(why) => {
+                (EXIT_NO_RESULT, format!("Reload failed: {why}. See the server log\n{counts}"))
+            }
         };
         Self { exit_code, text: format!("{result}\n{RUNNING}{}", this_binary()) }
     }
@@ -58,14 +60,16 @@ impl Outcome {
         let (exit_code, advice) = match refusal {
             Refusal::Broken(_) => (
                 EXIT_BROKEN,
-                "\nThe server goes on as it was. Correct this first: a restart would fail",
+                "\nThe server keeps running unchanged. Fix this error first: a restart would fail \
+                 too",
             ),
             Refusal::Files(_) => (
                 EXIT_BROKEN,
-                "\nThe server keeps running. Do not restart it: it may hold the only good copy",
+                "\nThe server keeps running. Do not restart it: it may hold the only good copy of \
+                 the data in memory",
             ),
             Refusal::Restart(_) | Refusal::Busy(_) => {
-                (EXIT_RESTART, "\nThe server goes on as it was. Restart it instead")
+                (EXIT_RESTART, "\nThe server keeps running unchanged. Restart it instead")
             }
             Refusal::Stopped => (EXIT_NO_RESULT, ""),
         };
@@ -155,14 +159,17 @@ pub fn tell(callers: Vec<UnixStream>, outcome: &Outcome) {
 /// finds out whether the process knows how. A process that does not is sent no signal.
 pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome {
     let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
-        return Outcome::no_process(format!("{process} is no process id"));
+        return Outcome::no_process(format!("Invalid process id: {process}"));
     };
     let begun = Instant::now();
     let error = loop {
         if let Err(error) = test_kill_process(pid) {
             return Outcome::no_process(match error {
                 Errno::SRCH => format!("Process {process} is not running"),
-                _ => format!("Process {process}: {error}; run this as root or as its user"),
+                _ => format!(
+                    "Cannot signal process {process}: {error}; run this as root or as the \
+                     server's user"
+                ),
             });
         }
         match call(pid, only_asks, limit.saturating_sub(begun.elapsed())) {
@@ -176,19 +183,27 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
         ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
             EXIT_RESTART,
             format!(
-                "Process {process} cannot be reloaded: it is ZooKeeper, Oxkeeper 0.1.0 or \
-                 another program, or it runs in another container or not on Linux. No signal was \
-                 sent. Restart the server instead"
+                "Process {process} cannot be reloaded: it is not an Oxkeeper server of version \
+                 0.2.0 or later, runs in another container, or does not run on Linux. No signal \
+                 was sent. Restart the server instead"
             ),
         ),
         ErrorKind::WouldBlock | ErrorKind::TimedOut => (
             EXIT_NO_RESULT,
-            format!("No result after {} ms: see the log of process {process}", limit.as_millis()),
+            format!(
+                "Timed out after {} ms waiting for the reload result: see the log of process \
+                 {process}",
+                limit.as_millis()
+            ),
         ),
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
-            (EXIT_NO_RESULT, format!("Process {process} has ended without a result: see its log"))
-        }
-        _ => (EXIT_NO_RESULT, format!("No result from process {process}: {error}")),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => (
+            EXIT_NO_RESULT,
+            format!("Process {process} exited before reporting the reload result: see its log"),
+        ),
+        _ => (
+            EXIT_NO_RESULT,
+            format!("Cannot get the reload result from process {process}: {error}"),
+        ),
     };
     Outcome { exit_code, text }
 }
@@ -219,8 +234,8 @@ fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome
     let own = this_binary();
     if text.lines().filter_map(|line| line.strip_prefix(RUNNING)).any(|binary| binary != own) {
         text += &format!(
-            "\nWarning: this command is {own}. A server reloads the path that it was started with; \
-             restart it to change that path"
+            "\nWarning: this command is a different binary, {own}. A reload runs the binary at \
+             the path that the server was started from; restart the server to change that path"
         );
     }
     Ok(Some(Outcome { exit_code, text }))

@@ -71,7 +71,7 @@ fn fixed(config: &ServerConfig) -> Value {
 /// Has the program answer the question.
 pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
     let broken =
-        |what: String| Refusal::Broken(format!("the program {} {what}", program.path.display()));
+        |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
     let prepare = || {
         let (mut input, output) = (memory_file()?, memory_file()?);
         input.write_all(question.to_string().as_bytes())?;
@@ -81,7 +81,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
         io::Result::Ok((command, output))
     };
     let (mut command, mut output) = prepare()
-        .map_err(|error| Refusal::Restart(format!("there is no file in memory: {error}")))?;
+        .map_err(|error| Refusal::Restart(format!("cannot create an in-memory file: {error}")))?;
     let spawned = command.process_group(0).spawn();
     let mut child = spawned.map_err(|error| cannot_run(program.path, &error))?;
     let ended = wait(&mut child, &output, orders);
@@ -97,7 +97,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
         Verdict::Refusal(refusal) => refusal,
         Verdict::Earlier => Refusal::Restart(format!(
-            "the program {} is Oxkeeper 0.1.0, which cannot take over",
+            "the binary {} is Oxkeeper 0.1.0, which does not support reloads",
             program.path.display()
         )),
         Verdict::None(what) => broken(what),
@@ -122,10 +122,13 @@ fn wait(
             return Err(None);
         }
         if begun.elapsed() > LIMIT {
-            return Err(Some(format!("has not finished its check in {} s", LIMIT.as_secs())));
+            return Err(Some(format!(
+                "did not finish the pre-reload check within {} s",
+                LIMIT.as_secs()
+            )));
         }
         if output.metadata().is_ok_and(|file| file.len() > LONGEST_OUTPUT_BYTES) {
-            return Err(Some("prints without end".to_owned()));
+            return Err(Some("printed too much output during the pre-reload check".to_owned()));
         }
         std::thread::sleep(INTERVAL);
     }
@@ -160,7 +163,9 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
     let status = status.map_or(String::new(), |status| format!(" ({status})"));
     let quoted: String = output.trim().chars().take(QUOTED_CHARACTERS).collect();
     let quoted = if quoted.is_empty() { quoted } else { format!(": {quoted:?}") };
-    Err(Verdict::None(format!("is no Oxkeeper, or is damaged: it gave no verdict{status}{quoted}")))
+    Err(Verdict::None(format!(
+        "is corrupt or is not Oxkeeper: the pre-reload check returned no result{status}{quoted}"
+    )))
 }
 
 /// The child's part: reads the question, and prints the verdict.
@@ -189,7 +194,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
         || version("parcel") != Some(parcel::VERSION)
     {
         return Err(Refusal::Restart(format!(
-            "the new program does not read this server's state, which has version {}.{}",
+            "the new binary does not support this server's reload state format (version {}.{})",
             question["state"], question["parcel"]
         )));
     }
@@ -200,7 +205,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     };
     let name = now[0].as_str().unwrap_or_default();
     Err(Refusal::Restart(format!(
-        "{name} has changed from {} to {}, which only a restart can do",
+        "{name} has changed from {} to {}, which requires a restart",
         before[1], now[1]
     )))
 }
@@ -251,7 +256,7 @@ fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
         (false, false) => Err(rustix::io::Errno::NOTDIR),
         _ => rustix::fs::access(found, Access::WRITE_OK),
     };
-    access.map_err(|error| format!("the audit log {} cannot be opened: {error}", file.display()))
+    access.map_err(|error| format!("cannot open the audit log {}: {error}", file.display()))
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     };
     let quorum = ensemble.learner_addresses(Sid(id), LearnerPort::Quorum);
     if quorum.is_empty() {
-        return Err(format!("the configuration has no address of the leader, server {id}"));
+        return Err(format!("the configuration has no address for the leader, server {id}"));
     }
     let security = LinkSecurity::open(config).map_err(|failure| failure.message)?;
     any_of(quorum, |to| connect(to, security.as_deref()))?;

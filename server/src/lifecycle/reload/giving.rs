@@ -106,7 +106,7 @@ pub fn hand_over(
     };
     for _ in 1..ROUNDS {
         match exec.round(&mut before, orders) {
-            Err(Refusal::Busy(reason)) => info!("Reload: trying again, since {reason}"),
+            Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
             outcome => return outcome,
         }
         nap(orders, ENSEMBLE_INTERVAL)?;
@@ -162,10 +162,10 @@ fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal>
     let Some(path) = &config.config_file else { return Ok(None) };
     let shown = path.display();
     if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
-        return Err(Refusal::Restart(format!("{shown} is no file, and cannot be read again")));
+        return Err(Refusal::Restart(format!("cannot reread {shown}: not a regular file")));
     }
     let content = fs::read(path);
-    content.map(Some).map_err(|error| Refusal::Broken(format!("{shown} cannot be read: {error}")))
+    content.map(Some).map_err(|error| Refusal::Broken(format!("cannot read {shown}: {error}")))
 }
 
 impl Running {
@@ -228,8 +228,8 @@ impl Running {
         let pause_ms = self.speed.pause_ms(&load, dispatcher.links.is_some());
         let refuse = |reason: String| {
             Err(Refusal::Restart(format!(
-                "the pause would be about {pause_ms} ms, for {} znodes and {} transactions to \
-                 replay. {reason}",
+                "clients would be paused for about {pause_ms} ms to load {} znodes and replay {} \
+                 transactions. {reason}",
                 load.nodes, backlog.txns
             )))
         };
@@ -238,19 +238,19 @@ impl Running {
             && pause_ms > most_ms
         {
             return refuse(format!(
-                "That endangers the shortest session timeout: session {session} has {timeout_ms} \
-                 ms, and bears {most_ms} ms"
+                "That is too long for the shortest session timeout: session {session} has a \
+                 timeout of {timeout_ms} ms, which allows a pause of {most_ms} ms"
             ));
         }
         if !has_spare {
             if pause_ms > WITHOUT_PROSPECT_MS {
                 return refuse(format!(
-                    "The quorum depends on this member, and the others keep their clients for \
-                     only {WITHOUT_PROSPECT_MS} ms without one. Better start the missing members \
+                    "The quorum depends on this server, and the others disconnect their clients \
+                     after {WITHOUT_PROSPECT_MS} ms without a quorum. Start the missing servers \
                      first"
                 ));
             }
-            warn!("Reload: the quorum depends on this member, so the whole ensemble will pause");
+            warn!("Reload: the quorum depends on this server, so the whole ensemble will pause");
         }
         let spare_ms = tolerance.map_or(u64::MAX, |tolerance| tolerance.pause_ms - pause_ms);
         Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
@@ -264,7 +264,7 @@ impl Running {
         if !status().leads_ensemble() || dispatcher.core().peer().config().voters().count() == 1 {
             return Ok(());
         }
-        info!("Reload: handing the leadership over");
+        info!("Reload: transferring leadership");
         let limits = (ENSEMBLE_LIMIT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
         if !wait_until(orders, limits, || hand_over::ask(dispatcher, Wish::Follow))? {
@@ -272,8 +272,9 @@ impl Running {
                 return Err(Refusal::Busy(Busy::Election.to_string()));
             }
             return Err(Refusal::Restart(
-                "this member leads, and no follower can take over. They run ZooKeeper, or the \
-                 ensemble has an oracle. Their clients would be disconnected by the election"
+                "this server is the leader, and no follower can take over: the followers run \
+                 ZooKeeper, or the ensemble uses oraclePath. An election would disconnect their \
+                 clients"
                     .to_owned(),
             ));
         }
@@ -286,8 +287,7 @@ impl Running {
         };
         if !wait_until(orders, limits, follows)? {
             let limit_s = ENSEMBLE_LIMIT.as_secs();
-            let reason =
-                format!("this member leads, and no follower has taken over in {limit_s} s");
+            let reason = format!("the leadership transfer timed out after {limit_s} s");
             return Err(Refusal::Busy(reason));
         }
         Ok(())
@@ -299,7 +299,7 @@ fn unusable_files(error: io::Error) -> Refusal {
 }
 
 fn stuck_log() -> Refusal {
-    Refusal::Restart("the transaction log does not advance: its disk is full or stalled".to_owned())
+    Refusal::Restart("cannot flush the transaction log: its disk is full or stalled".to_owned())
 }
 
 /// Holds up clients and operators until it is dropped.
@@ -310,7 +310,9 @@ struct Rest<'a> {
 
 impl Rest<'_> {
     fn step(&self, step: ReloadStep) -> Result<Unfinished, Refusal> {
-        self.server.step(step).ok_or_else(|| Refusal::Restart("a reactor is stalled".to_owned()))
+        self.server
+            .step(step)
+            .ok_or_else(|| Refusal::Restart("a client I/O thread is stalled".to_owned()))
     }
 
     /// Takes no new connections, and lets finish what cannot be carried.
@@ -397,7 +399,7 @@ impl Exec<'_> {
             if !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY {
                 let busy = self.attempt(paused_ms, limit, before, orders)?;
                 if begun.elapsed() >= limit {
-                    return Err(Refusal::Busy(format!("{busy}, after {} ms", limit.as_millis())));
+                    return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));
                 }
             }
             nap(orders, INTERVAL)?;

@@ -73,7 +73,7 @@ impl fmt::Display for Refusal {
             | Self::Files(reason)
             | Self::Restart(reason)
             | Self::Busy(reason) => f.write_str(reason),
-            Self::Stopped => f.write_str("the server is being stopped"),
+            Self::Stopped => f.write_str("the server is shutting down"),
         }
     }
 }
@@ -96,14 +96,17 @@ impl Reloader {
     /// # Errors
     /// The system refuses a signal or a thread, or the earlier program's state cannot be read.
     pub fn begin(origin: Origin) -> Result<(Self, Option<Heritage>), Failure> {
-        let blocked = Receiver::block().map_err(Failure::of("cannot wait for signals"))?;
+        let blocked = Receiver::block().map_err(Failure::of("cannot set up signal handling"))?;
         let mut heritage = origin.state.map(Heritage::take).transpose()?;
         if let Err(error) = thread_dump::answer_sigquit() {
-            eprintln!("oxkeeper: SIGQUIT would end this server: {error}");
+            eprintln!(
+                "oxkeeper: cannot handle SIGQUIT, so it will kill the server instead of printing \
+                 a thread dump: {error}"
+            );
         }
         // A SIGTERM may have waited since the exec. It has to stop this server in good order.
         let signals = heritage.is_some().then(signals::catch).transpose()?;
-        let receiver = blocked.receive().map_err(Failure::of("cannot wait for signals"))?;
+        let receiver = blocked.receive().map_err(Failure::of("cannot set up signal handling"))?;
         let callers = Callers::listen(heritage.as_mut().and_then(Heritage::take_callers));
         let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, Heritage::started_ms);
         Ok((Self { origin, receiver, callers, started_ms, signals }, heritage))
@@ -115,7 +118,7 @@ impl Reloader {
     /// The system refuses it.
     pub fn orders(&mut self) -> Result<Orders, Failure> {
         let signals = self.signals.take().map_or_else(signals::catch, Ok)?;
-        self.receiver.orders(signals).map_err(Failure::of("cannot wait for signals"))
+        self.receiver.orders(signals).map_err(Failure::of("cannot set up signal handling"))
     }
 
     /// Replaces the program. Returns only if that is refused, and the server then goes on.

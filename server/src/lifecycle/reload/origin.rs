@@ -62,13 +62,15 @@ impl Origin {
 
     /// Opens the file that is now at the path of the start.
     pub(super) fn program(&self) -> Result<Program<'_>, Refusal> {
-        let unknown = || Refusal::Restart("the path of this program is not known".to_owned());
+        let unknown =
+            || Refusal::Restart("cannot determine the path of the server binary".to_owned());
         let path = self.path.as_deref().ok_or_else(unknown)?;
         let open = || {
             // Without the flag, opening a pipe would wait for a writer.
             let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
             let mut magic = [0; 4];
-            file.read_exact_at(&mut magic, 0).map_err(|_| io::Error::other("it is no program"))?;
+            file.read_exact_at(&mut magic, 0)
+                .map_err(|_| io::Error::other("not an executable file"))?;
             // A script finds its neighbours by its own path, and so has to be run by that.
             let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
             let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
@@ -86,7 +88,7 @@ impl Origin {
 
 /// Tells a wrong program from a process that lacks resources, which a restart would give back.
 pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
-    let reason = format!("the program {} cannot be run: {error}", program.display());
+    let reason = format!("cannot execute {}: {error}", program.display());
     match error.raw_os_error() {
         Some(libc::EAGAIN | libc::ENOMEM | libc::EMFILE | libc::ENFILE) => Refusal::Restart(reason),
         _ => Refusal::Broken(reason),

@@ -85,7 +85,7 @@ pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), S
         let port = address.port();
         if let Some(other) = wanted[..at].iter().find(|other| collide(other.address, address)) {
             let other = other.option;
-            return Err(format!("{option} {port} is the port of {other}, too: change one of them"));
+            return Err(format!("{option} {port} conflicts with {other}: change one of them"));
         }
         if held.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
             continue;
@@ -97,10 +97,10 @@ pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), S
         if let Err(error) = Listener::bind(address, -1) {
             let remedy = match error.kind() {
                 ErrorKind::AddrInUse => {
-                    "end the program that listens there, or choose another port"
+                    "stop the process that listens on this port, or choose another port"
                 }
-                ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
-                _ => "choose an address of this machine",
+                ErrorKind::PermissionDenied => "ports below 1024 require CAP_NET_BIND_SERVICE",
+                _ => "use an address that is assigned to this machine",
             };
             return Err(format!("{option}: cannot bind to {}: {error}; {remedy}", new.address));
         }
@@ -141,7 +141,7 @@ mod tests {
             (Wanted { option: CLIENTS, address: taken }, Wanted { option: ADMIN, address: taken });
         let held =
             |host: &str| [(CLIENTS.to_owned(), address(&format!("{host}:{}", taken.port())))];
-        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens there")));
+        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens on this port")));
         assert_eq!(try_new(&[clients], &held("127.0.0.1")), Ok(()));
         assert_eq!(try_new(&[clients], &held("[::]")), Ok(()));
         let twice = try_new(&[clients, admin], &held("127.0.0.1"));

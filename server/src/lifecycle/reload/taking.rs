@@ -91,7 +91,8 @@ pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
 impl Heritage {
     /// Reads the state from a descriptor, and takes all descriptors that it names.
     pub(super) fn take(state: RawFd) -> Result<Self, Failure> {
-        Self::read(state).map_err(Failure::of("the state from before the reload cannot be read"))
+        Self::read(state)
+            .map_err(Failure::of("cannot read the state that was saved before the reload"))
     }
 
     fn read(state: RawFd) -> io::Result<Self> {
@@ -101,7 +102,7 @@ impl Heritage {
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
         let sockets = sockets.map_or_else(|| GuardedSockets::inherit(Table::of(&state)?), Ok)?;
-        let damaged = || io::Error::other("its descriptors are damaged");
+        let damaged = || io::Error::other("its list of file descriptors is corrupt");
         let parcel = Parcel::decode(&state.extra).ok_or_else(damaged)?;
         let leave = |Left { number, session, peer }: &Left| {
             Ok((inherit_as(*number).inspect(|it: &TcpStream| end_output(it))?, *session, *peer))
@@ -170,10 +171,11 @@ impl Heritage {
         let judge = Judge::new(&self.taken.parcel.terms, config, schemes, book);
         let bound = listeners.plain.as_ref().and_then(|listener| listener.local_address().ok());
         let admit = |socket: &TcpStream, connection: &reload::Connection| {
-            let local = socket.local_addr().map_err(|_| "it was the server's own")?;
+            let local =
+                socket.local_addr().map_err(|_| "it was an internal connection of the server")?;
             let local = SocketAddr::new(local.ip().to_canonical(), local.port());
             if !bound.is_some_and(|bound| ports::reaches(local, bound)) {
-                return Err("its port is closed, has moved, or takes only TLS");
+                return Err("its client port was removed, has moved, or now requires TLS");
             }
             if connection.session != SessionId::NONE {
                 judge
@@ -181,8 +183,8 @@ impl Heritage {
                     .map_or(Ok(()), Err)?;
             }
             listeners.limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
-                Refusal::PerAddress(_) => "its address has more connections than maxClientCnxns",
-                Refusal::Total(_) => "there are more connections than maxCnxns",
+                Refusal::PerAddress(_) => "its IP address exceeds maxClientCnxns",
+                Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
             })
         };
         // The oldest come first, as they did at the limits.
@@ -252,7 +254,7 @@ pub struct Installed {
 impl Installed {
     /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
     pub fn release(self, services: &Services, reactors: usize) -> (Vec<Vec<Adopted>>, Taken) {
-        const TOO_LATE: &str = "the pause was too long for its session timeout";
+        const TOO_LATE: &str = "the reload took too long for its session timeout";
         let Self { connections, sockets, mut taken } = self;
         let sockets = sockets.release();
         // Later than the thread's last look at the clock, so whatever it has closed is late.
@@ -262,7 +264,7 @@ impl Installed {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
             let is_late = now.mono_ms >= deadline_ms;
             if admission.is_some() && (is_late || id.is_none()) {
-                let other = "this server cannot go on with its session";
+                let other = "its session cannot be resumed on this server";
                 log_closing(session, peer, if is_late { TOO_LATE } else { other });
             }
             let Some((admission, id)) = admission.zip(id) else {
@@ -335,8 +337,10 @@ impl Taken {
         let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
         let limit = Duration::from_millis(limit_ms.clamp(RESULT_LIMITS_MS.0, RESULT_LIMITS_MS.1));
         let failure = match serves_within(limit) {
-            false => Some("this member has not rejoined the ensemble. Do not reload other members"),
-            true => has_lost_state.then_some("the data files did not hold the previous state"),
+            false => Some("this server has not rejoined the ensemble. Do not reload other servers"),
+            true => has_lost_state.then_some(
+                "the data recovered from disk does not match the data before the reload",
+            ),
         };
         let has_ended = |(id, session): &&(ConnId, SessionId)| {
             let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());

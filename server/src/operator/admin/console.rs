@@ -49,10 +49,10 @@ pub fn handle(
         };
     }
     if !request.path.starts_with("/api/") {
-        return Response::failure(404, "There is nothing here.");
+        return Response::failure(404, "Not found.");
     }
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
-        return refuse(503, "The server is not serving.");
+        return refuse(503, "The server is starting or stopping.");
     };
     let ids = match guard::caller(attached, request) {
         Ok(ids) => ids,
@@ -63,9 +63,10 @@ pub fn handle(
         ("POST", Some(Route::Node)) if config.console_edit => {
             znode::edit(attached, ids, request, body)
         }
-        ("POST", Some(Route::Node)) => {
-            refuse(403, "Changes are off: oxkeeper.console.edit=true in zoo.cfg allows them.")
-        }
+        ("POST", Some(Route::Node)) => refuse(
+            403,
+            "Editing is disabled. Set oxkeeper.console.edit=true in zoo.cfg to enable it.",
+        ),
         ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
         (_, Some(Route::Overview)) => {
             let _turn = unpoisoned(turn.lock());
@@ -103,6 +104,6 @@ pub fn handle(
         }
         (_, Some(Route::Largest)) => answer(Ok(largest::answer(attached, &ids))),
         (_, Some(Route::Node)) => answer(znode::show(attached, &ids, &request.parameters())),
-        _ => Response::failure(404, "There is nothing here."),
+        _ => Response::failure(404, "Not found."),
     }
 }

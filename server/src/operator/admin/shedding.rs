@@ -30,16 +30,19 @@ pub fn answer(
         if !config.shed_connections_enabled {
             if let Some(more) = OFF.allow() {
                 warn!(
-                    "shed_connections from {} is refused: \
-                     oxkeeper.admin.shedConnections.enabled=true allows it{more}",
+                    "Rejected shed_connections from {}: the command is disabled. Set \
+                     oxkeeper.admin.shedConnections.enabled=true to enable it{more}",
                     request.peer
                 );
             }
-            return Err((403, "this is off: oxkeeper.admin.shedConnections.enabled=false"));
+            return Err((
+                403,
+                "this command is disabled: oxkeeper.admin.shedConnections.enabled=false",
+            ));
         }
         let percentage = percentage(&body.read_all(LONGEST_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
-        info!("Shed {count} connections ({percentage}%), as {} asked", request.peer);
+        info!("Shed {count} connections ({percentage}%) at the request of {}", request.peer);
         Ok(Shed { connections_shed: count, percentage_requested: percentage })
     };
     let name = AdminCommand::ShedConnections.name();

@@ -24,7 +24,7 @@ impl OnCall {
     /// The caller may not see other clients.
     pub fn admit(&self, ids: &[Identity]) -> Result<(), Refusal> {
         may_see_clients(&self.dispatcher, ids).then_some(()).ok_or_else(|| {
-            Refusal::new(403, "This needs the permission ADMIN on /: log in as a user who has it.")
+            Refusal::new(403, "Permission denied: authenticate as a user with ADMIN on /.")
         })
     }
 

@@ -138,9 +138,17 @@ impl Endings {
 
 /// Returns the refusal for a session that nobody knows.
 pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
-    let doubt =
-        if survey.is_whole() { "" } else { " It may be local to a member that does not answer." };
-    Refusal(404, format!("There is no session {session}: it has ended, or never existed.{doubt}"))
+    let doubt = if survey.is_whole() {
+        ""
+    } else {
+        " It may also be a local session on a server that did not respond."
+    };
+    Refusal(
+        404,
+        format!(
+            "Session {session} not found: it was closed, has expired, or never existed.{doubt}"
+        ),
+    )
 }
 
 /// Returns the answer to an order: the connections that it has closed.
@@ -176,11 +184,15 @@ impl OnCall {
         let services = &self.dispatcher.services;
         let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
             if !services.config.operator.ends_sessions {
-                let text = "This is off: oxkeeper.endSession.enabled=true in zoo.cfg allows it.";
+                let text = "This command is disabled. Set oxkeeper.endSession.enabled=true in \
+                            zoo.cfg to enable it.";
                 return Err(Refusal::new(403, text));
             }
             if session_of(target) == Some(operator.session) {
-                return Err(Refusal::new(400, "That is your own session: use close."));
+                return Err(Refusal::new(
+                    400,
+                    "This is your own session: use the close command instead.",
+                ));
             }
             match order {
                 Order::Disconnect => self.disconnect(operator, target),
@@ -204,8 +216,8 @@ impl OnCall {
     fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Stopped, Refusal> {
         let (address, session) = (address_of(target), session_of(target));
         if address.is_none() && session.is_none() {
-            let text = "Name a session (0x100000a2b3c0001), a connection (10.0.0.7:53306), or the \
-                        address of a host (10.0.0.7).";
+            let text = "Invalid target: expected a session id (0x100000a2b3c0001), a client \
+                        address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
             return Err(Refusal::new(400, text));
         }
         let mut survey = Survey::new(self);
@@ -218,11 +230,14 @@ impl OnCall {
         });
         let (report, target) = (report(&answers, &survey), target.trim());
         if report.closed_count == 0 {
-            let which = if survey.is_whole() { "No member" } else { "No member that answers" };
-            return Err(Refusal(404, format!("{which} has a connection of {target}.")));
+            let which = if survey.is_whole() { "No server" } else { "No responding server" };
+            return Err(Refusal(
+                404,
+                format!("{which} has a client connection that matches {target}."),
+            ));
         }
         info!(
-            "Closed {} connections of {target}, as {} asked",
+            "Closed {} connections matching {target} at the request of {}",
             report.closed_count,
             operator.name()
         );
@@ -236,10 +251,15 @@ impl OnCall {
         order: Order,
     ) -> Result<Stopped, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
-            return Err(Refusal::new(503, "This member has no leader: ask another one."));
+            return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
         if unpoisoned(self.endings.pending.lock()).len() >= MOST_ENDINGS {
-            return Err(Refusal(429, format!("{MOST_ENDINGS} sessions are being ended: wait.")));
+            return Err(Refusal(
+                429,
+                format!(
+                    "Too many pending endsession requests (limit {MOST_ENDINGS}): try again later."
+                ),
+            ));
         }
         let (mut survey, by) = (Survey::new(self), operator.name());
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
@@ -260,7 +280,10 @@ impl OnCall {
                 let now_ms = clock::now_ms();
                 let mut notice = Notice::begin(now_ms, timeout_ms.unsigned_abs().into());
                 notice.hear(now_ms, &answers, survey.is_whole());
-                info!("Session {session} is disconnected and will be ended, as {by} asked");
+                info!(
+                    "Disconnected session {session} at the request of {by}; it will be closed \
+                     once its client has had time to notice"
+                );
                 let give_up_ms = now_ms + 2 * notice.timeout_ms + PATIENCE_MS;
                 let ending = Ending { notice, by, give_up_ms };
                 unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
@@ -268,9 +291,8 @@ impl OnCall {
                 Ok(notice.timeout_ms)
             }
         };
-        let within_ms = within_ms.map_err(|cause| {
-            Refusal(503, format!("Session {session} could not be ended: {cause}."))
-        })?;
+        let within_ms = within_ms
+            .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
         report.ending = Some(api::Ending {
             session: Session(session),
             has_ended: within_ms == 0,
@@ -288,9 +310,11 @@ impl OnCall {
         session: SessionId,
         by: &str,
     ) -> Result<(), String> {
-        let member = member.ok_or("no member that answers serves clients")?.member;
+        let member = member.ok_or("no responding server is serving clients")?.member;
         let question = Close { session: Session(session) };
-        let answer = survey.ask_one(member, &question).ok_or("its member does not answer")?;
+        let answer = survey
+            .ask_one(member, &question)
+            .ok_or("the server that was asked to close it did not respond")?;
         answer.told.error.map_or(Ok(()), Err)?;
         self.note_end(session, by);
         Ok(())
@@ -322,7 +346,7 @@ impl OnCall {
         let services = &self.dispatcher.services;
         let fact = Fact::Ended { by: by.into() };
         services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
-        info!("Session {session} has ended, as {by} asked");
+        info!("Closed session {session} at the request of {by}");
     }
 
     /// Renews the bars of a session, and closes it if it is time. Returns whether that is all.
@@ -338,11 +362,15 @@ impl OnCall {
         // The answers say nothing about the time after the round began.
         let outcome = match begun_ms >= ending.notice.end_ms() {
             true => self.finish(&mut survey, closing_member(&answers), session, &ending.by),
-            false => Err("its client keeps finding a member".to_owned()),
+            false => Err("its client keeps reconnecting".to_owned()),
         };
         match outcome {
             Err(cause) if begun_ms >= ending.give_up_ms => {
-                warn!("Session {session} goes on, although {} asked to end it: {cause}", ending.by);
+                warn!(
+                    "Gave up closing session {session} (requested by {}): {cause}. The session is \
+                     still open",
+                    ending.by
+                );
                 true
             }
             outcome => outcome.is_ok(),
@@ -375,7 +403,7 @@ pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
     loopback::close_session(&on_call.tasks, identities, session, &password).map_err(|error| {
         match error {
             ChangeError::Refused(code) => {
-                format!("the leader has refused it with error {}", code.0)
+                format!("the leader rejected closeSession with error code {}", code.0)
             }
             ChangeError::Unreachable(error) => error.to_string(),
         }

@@ -63,7 +63,7 @@ impl Gate {
                 *opens_at = Instant::now() + self.read_clock().saturating_sub(begun) * REST_FACTOR;
                 outcome
             }
-            None => Err(Refusal::new(429, "Other searches are running: try again in a moment.")),
+            None => Err(Refusal::new(429, "Too many concurrent searches: try again in a moment.")),
         };
         self.callers.fetch_sub(1, Ordering::Relaxed);
         outcome

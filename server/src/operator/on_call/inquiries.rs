@@ -16,8 +16,9 @@ pub fn answer(on_call: &OnCall, inquiry: Inquiry) {
 }
 
 fn carry_out(on_call: &OnCall, inquiry: &Inquiry) -> Result<String, Refusal> {
-    let request = serde_json::from_slice(&inquiry.text)
-        .map_err(|_| Refusal::new(400, "This server does not know the question: upgrade it."))?;
+    let request = serde_json::from_slice(&inquiry.text).map_err(|_| {
+        Refusal::new(400, "This server does not support the request: upgrade the server.")
+    })?;
     let (ids, session) = (&inquiry.identities[..], inquiry.session);
     let operator = Operator { ids, address: inquiry.peer.ip(), session };
     // The port has admitted the caller already.

@@ -98,7 +98,7 @@ impl<'a> Survey<'a> {
             let cause = match (*missing)? {
                 Missing::Unreachable => "it is down, or its election port cannot be reached",
                 Missing::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
-                Missing::Busy => "it is too busy",
+                Missing::Busy => "it is overloaded",
             };
             Some(MissingMember { member: member.0, cause: cause.to_owned() })
         };

@@ -112,7 +112,9 @@ impl OnCall {
     /// The znode does not exist, the caller may not read it, or too many others ask.
     pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
         if path.len() > LONGEST_PATH_BYTES {
-            let text = format!("who takes paths of up to {LONGEST_PATH_BYTES} bytes.");
+            let text = format!(
+                "Path too long: the who command accepts at most {LONGEST_PATH_BYTES} bytes."
+            );
             return Err(Refusal(400, text));
         }
         path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
@@ -150,7 +152,10 @@ impl Caller<'_> {
             let tree = dispatcher.tree();
             let node = tree.get(path).ok_or(Refusal::new(404, "There is no such znode."))?;
             if !self.permits(&node, perms::READ) {
-                return Err(Refusal::new(403, "The ACL of this znode does not let you read it."));
+                return Err(Refusal::new(
+                    403,
+                    "Permission denied: READ is required on this znode.",
+                ));
             }
             is_admin = self.permits(&node, perms::ADMIN);
             let mut keep = |owned| candidates.offer(owned);
@@ -169,7 +174,10 @@ impl Caller<'_> {
             drop(tree);
             dispatcher.let_others_in();
             if begun.elapsed() > SEARCH_TIME || self.on_call.is_stopping() {
-                return Err(Refusal::new(503, "This znode has too many children to search them."));
+                return Err(Refusal::new(
+                    503,
+                    "The search timed out: this znode has too many children.",
+                ));
             }
         }
         Ok(Lock { count: candidates.ephemeral_count, owned: candidates.into_sorted(), is_admin })

@@ -124,8 +124,8 @@ impl Exec<'_> {
         let unsent_bytes = state.unsent_bytes();
         if unsent_bytes > MAX_UNSENT_BYTES {
             return Refusal::Restart(format!(
-                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
-                 {MAX_UNSENT_BYTES} can be handed over"
+                "{unsent_bytes} bytes of responses are queued for slow clients, and a reload can \
+                 preserve at most {MAX_UNSENT_BYTES}"
             ));
         }
         let kept: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
@@ -147,7 +147,9 @@ impl Exec<'_> {
         let services = &self.server.dispatcher.services;
         let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
         if let Some(damage) = damage.first() {
-            return Err(Refusal::Files(format!("{damage} since the check: reload again")));
+            return Err(Refusal::Files(format!(
+                "the data files changed after they were verified ({damage}): reload again"
+            )));
         }
         let config = &services.config;
         let changed = match config.config_file.as_deref() {
@@ -156,7 +158,7 @@ impl Exec<'_> {
             _ => return Ok(()),
         };
         let changed = changed.display();
-        Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
+        Err(Refusal::Broken(format!("{changed} changed during the pre-reload check: reload again")))
     }
 
     fn pack(
@@ -208,7 +210,7 @@ impl Exec<'_> {
         let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
         let paths = names.map(|name| zoo_cfg.with_file_name(name));
         let remark = |path: PathBuf| {
-            format!("{} has changed since the start, and only a restart reads it", path.display())
+            format!("{} has changed since startup; applying it requires a restart", path.display())
         };
         paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
     }
@@ -217,7 +219,9 @@ impl Exec<'_> {
         let path = self.program.path.display();
         let file = match write_state(state) {
             Ok(file) => file,
-            Err(error) => return Refusal::Restart(format!("no memory for the state: {error}")),
+            Err(error) => {
+                return Refusal::Restart(format!("cannot save the reload state in memory: {error}"));
+            }
         };
         info!("Reload: handing {} connections over to {path}", state.connections.len());
         let audit = &self.server.dispatcher.services.audit;
@@ -255,8 +259,8 @@ fn leave_out(
             let session = front.session(slot);
             if session != SessionId::NONE && !socket.is_ending {
                 let reason = match front.is_logging_in(slot) {
-                    true => "its SASL login has not ended in time",
-                    false => "it cannot be handed over",
+                    true => "its SASL authentication did not finish in time",
+                    false => "it cannot be preserved across a reload",
                 };
                 taking::log_closing(session, socket.peer, reason);
             }

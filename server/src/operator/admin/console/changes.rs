@@ -52,8 +52,8 @@ pub fn answer(
     let until = until.transpose()?;
     let search = || {
         if !services.status.get().is_serving() {
-            let text = "This member has no leader, so it cannot tell which changes were committed. \
-                        `oxkeeper history` reads its files.";
+            let text = "This server has no leader, so it cannot tell which changes were \
+                        committed. Run `oxkeeper history` to read its data files directly.";
             return Err(Refusal(503, text.to_owned()));
         }
         let reader = Reader::of_today(attached, ids, path)?;
@@ -125,8 +125,9 @@ fn zxid_of(entry: &Entry) -> Option<Zxid> {
 }
 
 fn parse_zxid(text: &str) -> Result<Zxid, Refusal> {
-    Zxid::from_hex(text)
-        .ok_or_else(|| Refusal(400, "until is a zxid, such as 0x10000002a.".to_owned()))
+    Zxid::from_hex(text).ok_or_else(|| {
+        Refusal(400, "Invalid until parameter: expected a zxid such as 0x10000002a.".to_owned())
+    })
 }
 
 /// A caller who may read the znode today.
@@ -156,7 +157,8 @@ impl<'a> Reader<'a> {
         drop(tree);
         let nearest = nodes.last().filter(|(acl, _)| schemes.permits(acl, perms::READ, ids));
         let Some((acl, stat)) = nearest else {
-            let text = "Today's ACL does not let you read this znode, or the one above it.";
+            let text = "Permission denied: READ is required on this znode or, if it was deleted, \
+                        on its nearest existing ancestor.";
             return Err(Refusal(403, text.to_owned()));
         };
         // An ancestor guarded the path until its child was created, which must not widen access.
@@ -230,11 +232,12 @@ impl<'a> Reader<'a> {
     fn explain(&self, error: &Error) -> Refusal {
         let cause = match error {
             Error::Stopped | Error::TooLarge => {
-                "The search has reached its limit of time or memory. Another attempt may get further.".to_owned()
+                "The history search reached its time or memory limit. A retry may get further."
+                    .to_owned()
             }
-            _ => format!("The logs cannot be searched: {error}."),
+            _ => format!("Cannot search the transaction logs: {error}."),
         };
-        Refusal(503, format!("{cause} Try `oxkeeper history` on this member's machine."))
+        Refusal(503, format!("{cause} Try `oxkeeper history` on this server's host."))
     }
 
     /// Returns what the caller may know of an event.

@@ -247,7 +247,7 @@ impl Recorder {
                 wall_ms,
                 format!(
                     "{slow} slow {} of the transaction log",
-                    if slow == 1 { "sync" } else { "syncs" }
+                    if slow == 1 { "fsync" } else { "fsyncs" }
                 ),
             );
         }

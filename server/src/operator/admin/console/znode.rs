@@ -201,7 +201,7 @@ pub fn edit(
 ) -> Response {
     let query: EditQuery = request.parameters();
     let (Some(path), Some(what)) = (query.path.as_deref(), query.action.as_deref()) else {
-        return refuse(400, "path and do are wanted.");
+        return refuse(400, "The parameters `path` and `do` are required.");
     };
     // A browser sends its address and its certificate for a page of any site, but this field only
     // for ours.
@@ -209,17 +209,17 @@ pub fn edit(
         .field("authorization")
         .is_some_and(|proof| proof.starts_with("digest ") || proof == "x509")
     {
-        return refuse(401, "Log in first: changes are made as a user.");
+        return refuse(401, "Authentication is required to edit znodes.");
     }
     if !path.starts_with('/') || path.len() < 2 {
         return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
     }
     let version = match query.version.as_deref().map_or(Ok(-1), str::parse) {
         Ok(version) => version,
-        Err(_) => return refuse(400, "The version is no number."),
+        Err(_) => return refuse(400, "Invalid version: expected an integer."),
     };
     let Ok(data) = body.read_all(MOST_DATA_BYTES) else {
-        return refuse(413, "The data cannot be read, or is longer than 64 KB.");
+        return refuse(413, "The request body is unreadable or larger than 64 KB.");
     };
     let parent = match path.rfind('/') {
         Some(0) | None => "/",
@@ -228,11 +228,11 @@ pub fn edit(
     let change = match what {
         "create" => match attached.dispatcher.tree().get(parent) {
             Some(node) => Change::Create { data: &data, acl: node.acl().clone() },
-            None => return refuse(404, "There is no such znode."),
+            None => return refuse(404, "The parent znode does not exist."),
         },
         "set" => Change::Set { data: &data, version },
         "delete" => Change::Delete { version },
-        _ => return refuse(400, "do is create, set or delete."),
+        _ => return refuse(400, "Invalid `do` parameter: expected create, set or delete."),
     };
     let users: Vec<&str> = ids
         .iter()
@@ -242,20 +242,26 @@ pub fn edit(
     log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
     match loopback::change(&attached.tasks, request.peer, ids, path, &change) {
         Ok(()) => answer(Ok(Edited { done: true })),
-        Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => {
-            refuse(409, "Somebody has changed it since: load it again.")
+        Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(
+            409,
+            "Version conflict: the znode has changed since you loaded it. Reload it and try \
+                 again.",
+        ),
+        Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => {
+            refuse(409, "The znode already exists.")
         }
-        Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => refuse(409, "It exists already."),
         Err(ChangeError::Refused(ErrorCode::NO_NODE)) => refuse(404, "There is no such znode."),
-        Err(ChangeError::Refused(ErrorCode::NOT_EMPTY)) => refuse(409, "It has children."),
+        Err(ChangeError::Refused(ErrorCode::NOT_EMPTY)) => {
+            refuse(409, "Cannot delete a znode that has children.")
+        }
         Err(ChangeError::Refused(ErrorCode::NO_AUTH)) => {
-            refuse(403, "The ACL does not grant that to you.")
+            refuse(403, "Permission denied by the ACL.")
         }
         Err(ChangeError::Refused(error)) => {
-            refuse(409, &format!("The server refused it: error {}.", error.0))
+            refuse(409, &format!("The request failed with ZooKeeper error code {}.", error.0))
         }
         Err(ChangeError::Unreachable(error)) => {
-            refuse(500, &format!("The server could not be asked: {error}."))
+            refuse(500, &format!("The request to the server failed: {error}."))
         }
     }
 }
