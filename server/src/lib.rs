@@ -1,18 +1,23 @@
-//! The server: the threads and ports that run the state machines.
+//! The Oxkeeper server: the threads, sockets and disk I/O that drive the pure state machines of
+//! `oxkeeper-replica` and `oxkeeper-zab`.
 //!
-//! Each part uses only those above it in this table; `tests/layers.rs` checks that.
+//! A *reactor* is the event loop of one client I/O thread. Its *front* is the state machine that
+//! speaks the client protocol and answers reads from the data tree. Writes go to the single *core*,
+//! which orders them, tracks sessions and runs Zab.
 //!
-//! | part | content |
+//! Each module depends only on those above it in this table; `tests/layers.rs` checks that.
+//!
+//! | module | content |
 //! |---|---|
-//! | `system` | clocks, locks, threads and failures |
-//! | [`tls`], [`sasl`] | certificates and logins, from the configuration |
-//! | [`peers`] | links between members |
-//! | `dispatch` | the core and the tree behind their locks, and where their outputs go |
-//! | `clients` | ports for clients, reactors, TLS handshakes, logins |
-//! | `disk` | the transaction writer, snapshots, recovery, restore |
-//! | `operator` | four-letter words, AdminServer, console, health |
-//! | [`preflight`] | the checks of a start, without starting |
-//! | `lifecycle` | open, start, reload, stop, signals |
+//! | `system` | clocks, locks, threads and fatal errors |
+//! | [`tls`], [`sasl`] | certificates and authentication |
+//! | [`peers`] | quorum and election connections |
+//! | `dispatch` | the shared core and tree, and the routing of their outputs |
+//! | `clients` | client ports, reactors, TLS handshakes, SASL threads |
+//! | `disk` | transaction log, snapshots, recovery, restore |
+//! | `operator` | four-letter commands, AdminServer, console, health checks |
+//! | [`preflight`] | startup checks that run without starting a server |
+//! | `lifecycle` | startup, reload, shutdown, signals |
 
 #![forbid(unsafe_code)]
 
@@ -38,8 +43,8 @@ use oxkeeper_monitor::{logging, version};
 use preflight::use_kerberos_configuration;
 use std::process::ExitCode;
 
-/// Runs the program: reads the command line and the environment, and serves until a signal. Returns
-/// the exit code.
+/// Parses the command line and the environment, and serves until a shutdown signal. Returns the
+/// exit code.
 pub fn main(arguments: impl IntoIterator<Item = String>) -> ExitCode {
     main_with(arguments, |name| std::env::var(name).ok())
 }

@@ -1,5 +1,6 @@
-//! The parts of a start that `oxkeeper preflight` makes, too: it reads the files for TLS, SASL and
-//! Kerberos, and binds the ports for a moment.
+//! The server's checks for `oxkeeper preflight`, which predicts whether startup would succeed. They
+//! load the TLS, SASL and Kerberos files, check disk space and briefly bind the ports, without
+//! starting a server.
 
 use crate::operator::limits;
 use crate::peers::loopback;
@@ -22,28 +23,27 @@ use std::any::Any;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
-/// Java's exit code for an AdminServer that cannot start.
+/// ZooKeeper's exit code for an AdminServer that cannot start.
 const EXIT_ADMIN_SERVER: i32 = 4;
 
-/// The outcome of one part.
+/// The result of one check.
 #[derive(Debug)]
 pub enum Finding {
-    /// It works.
+    /// The check passed.
     Good(String),
-    /// The server starts without it, or it may work at another time.
+    /// A warning: the server can start anyway, or the problem may be temporary.
     Odd(String),
     /// The server does not start.
     Bad(Failure),
 }
 
-/// Sets what the process needs for the rest. Call it before there is another thread.
+/// Applies the process-wide settings that the checks need. Call it before spawning any thread.
 pub fn prepare(request: &Request, config: &ServerConfig) {
     use_kerberos_configuration(request);
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
 }
 
-/// Reads the files for TLS, SASL and Kerberos in the order of a start. Warnings about them go to
-/// the log.
+/// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about them go to the log.
 #[must_use]
 pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     let metrics = config
@@ -58,7 +58,7 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
         Err(failure) => Some(Finding::Bad(failure)),
     };
     let admin = match judge("the AdminServer certificate", open_admin(config)) {
-        // As in Java, a member runs without its AdminServer if need be.
+        // As in ZooKeeper, a member runs without its AdminServer if necessary.
         Some(Finding::Bad(failure)) if config.ensemble.is_some() => {
             Some(Finding::Odd(failure.message))
         }
@@ -119,8 +119,8 @@ pub fn check_room(config: &ServerConfig) -> Vec<Finding> {
         .collect()
 }
 
-/// Binds the ports of the server in the order of a start, and closes all of them at the end. A port
-/// in use is no error: the server to be replaced may have it.
+/// Binds the ports of the server in startup order, and closes all of them at the end. A port in use
+/// is no error: the server to be replaced may have it.
 #[must_use]
 pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
     let mut ports = Ports::default();
@@ -201,7 +201,7 @@ struct Ports {
 }
 
 impl Ports {
-    /// Binds a port unless it is 0. `exit_code` is that of a start that needs it.
+    /// Binds a port unless it is 0. `exit_code` is set if a failure would abort startup.
     fn check<L: Any>(
         &mut self,
         option: &'static str,
@@ -244,8 +244,8 @@ impl Ports {
     }
 }
 
-/// Passes the configuration of Kerberos that `-D` names on to the system's library, which is
-/// possible as long as there is one thread.
+/// Passes the `java.security.krb5.*` properties to the system's Kerberos library. This changes the
+/// environment, so the process must still be single-threaded.
 pub(crate) fn use_kerberos_configuration(request: &Request) {
     if !oxkeeper_kerberos::Settings::of(&|name| request.kerberos_property(name).map(str::to_owned))
         .apply()

@@ -1,5 +1,6 @@
-//! How clients authenticate: the options of all schemes, the SASL mechanism that the JAAS file asks
-//! for, and who its users are.
+//! Builds client authentication from the configuration: the enabled ACL schemes, the SASL mechanism
+//! of the JAAS file (DIGEST-MD5 or Kerberos), and the mapping of principals and certificates to
+//! ids.
 
 mod book;
 
@@ -29,7 +30,7 @@ use std::sync::{Arc, Mutex};
 /// The property that names the JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// The section that counts unless sasl.serverconfig names one.
+/// The default for `sasl.serverconfig`.
 const DEFAULT_SECTION: &str = "Server";
 
 /// Returns the options of all authentication schemes. `metrics` count the checks of the scheme
@@ -41,7 +42,7 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
     scheme_options_with_book(config, metrics).map(|(options, _)| options)
 }
 
-/// As [`scheme_options`], with the book in which the logins of clients are entered.
+/// Like [`scheme_options`], but also returns the registry of authenticated SASL users.
 pub(crate) fn scheme_options_with_book(
     config: &ServerConfig,
     metrics: &Metrics,
@@ -106,10 +107,9 @@ impl NameObserver for NameChecks {
     }
 }
 
-/// Reads the file with the secret behind the passwords of sessions. A line end behind it, LF or
-/// CRLF, does not count.
+/// Reads the secret from which session passwords are derived. A trailing LF or CRLF is ignored.
 fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failure> {
-    /// As long as the passwords.
+    /// The length of a session password.
     const SHORTEST_BYTES: usize = 16;
     let Some(path) = &config.security.session_secret_file else { return Ok(None) };
     let refuse = |cause: String| {
@@ -128,7 +128,7 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
     Ok(Some(SessionSecret::new(secret)))
 }
 
-/// Returns the scheme that makes identities of certificates.
+/// Returns the scheme that maps certificates to identities.
 pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
     X509Scheme {
         super_user: config.security.x509_super_user.clone(),
@@ -179,7 +179,7 @@ pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
     Some(path.into())
 }
 
-/// Reads the JAAS file at this path, by which clients and other servers log in.
+/// Reads the JAAS file, which configures both client and quorum authentication.
 ///
 /// # Errors
 /// The file cannot be read. The text shows no password.
@@ -203,8 +203,8 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
     })
 }
 
-/// Checks that the configuration of Kerberos which `-D` names can be read: the system's library
-/// takes a missing one for an empty one.
+/// Checks that `java.security.krb5.conf` is readable, because the Kerberos library silently treats
+/// a missing file as empty.
 ///
 /// # Errors
 /// It cannot be read, and no properties name realm and KDC in its place.
@@ -219,7 +219,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     }
 }
 
-/// How others log in to this server.
+/// The server side of a SASL mechanism.
 pub(crate) enum Acceptor {
     Digest(Arc<Users>),
     Kerberos(oxkeeper_kerberos::Acceptor),
@@ -236,8 +236,8 @@ impl Acceptor {
     }
 }
 
-/// Opens the first login of a section that `open` can, and logs what has no effect. `place` begins
-/// each message.
+/// Opens the first usable login module of a JAAS section, and warns about options without effect.
+/// `place` prefixes each message.
 ///
 /// # Errors
 /// No login can be opened. The message has the remarks, too, since a misspelled option may be the
@@ -270,7 +270,7 @@ pub(crate) fn open_section<T, E: fmt::Display>(
 fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
     match read_login(config, &path) {
-        // Nobody has named the file, so it may be meant for other programs.
+        // This is Java's default JAAS file, which may be meant for other applications.
         Err(failure) if config.security.sasl.jaas_file.is_none() => {
             warn!("SASL authentication of clients is disabled: {}", failure.message);
             Ok(None)
@@ -279,13 +279,14 @@ fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Fa
     }
 }
 
-/// As in Java, a file without the section `Server` is for others, such as the members' logins.
+/// As in ZooKeeper, a missing `Server` section is not an error: the file may be only for quorum
+/// authentication.
 fn read_login(
     config: &ServerConfig,
     path: &Path,
 ) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let section = &config.security.sasl.section;
-    // Java's words for a file that it cannot read, too.
+    // ZooKeeper also uses this wording for an unreadable file.
     let missing = |cause: String| {
         Failure::unexpected(format!(
             "No JAAS configuration section named '{section}' was found in '{}'. {cause}",
@@ -357,7 +358,7 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
     } else {
         String::new()
     };
-    // Where no rule applies, Java takes the authorization id, which a client chooses freely.
+    // Where no rule applies, ZooKeeper takes the authorization id, which a client chooses freely.
     let unmapped =
         if uses_kerberos { Unmapped::with_rules(&options.rules) } else { Unmapped::WholeName };
     if uses_kerberos && unmapped == Unmapped::WholeName {
@@ -401,7 +402,7 @@ impl Logins for Passwords {
     }
 }
 
-/// GSSAPI. The library reads the keytab for each login, which may block.
+/// GSSAPI. The library reads the keytab for each authentication, which may block.
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,

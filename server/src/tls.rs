@@ -1,5 +1,5 @@
-//! TLS for all ports of the server: certificates from the files that the configuration names,
-//! followed while the server runs.
+//! Creates the TLS contexts for all ports from the `ssl.*` options. A background thread polls their
+//! key stores, trust stores and CRLs, so that certificates can be rotated without a restart.
 
 use crate::system::clock;
 use crate::system::failure::Failure;
@@ -16,10 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-/// Time between two looks at the files. Java's client port reads them for each connection.
+/// Polling interval for the files. ZooKeeper's client port reads them for each connection.
 const RELOAD_PAUSE: Duration = Duration::from_secs(3);
 
-/// The contexts whose files are followed.
+/// The contexts whose files are polled.
 static FOLLOWED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
 
 struct Followed {
@@ -37,8 +37,8 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
         .map_err(|error| refusal(&error))
 }
 
-/// Reads the stores, and reads them again when their files change, as long as somebody has the
-/// context. Old certificates stay in use for as long as the new ones cannot be.
+/// Loads the stores, and reloads them on change for as long as the context is alive. If new files
+/// are unusable, the previous certificates stay active.
 ///
 /// # Errors
 /// Whatever would make every handshake fail, on one line with option, file, cause and remedy.
@@ -65,7 +65,7 @@ pub fn in_use() -> Vec<Arc<Context>> {
     lock().contexts.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// Returns what the handshakes of a context depend on.
+/// Returns a context's certificate lifetimes and file problems, for the health checks.
 pub fn credentials(context: &Context) -> Credentials {
     let purpose = match (context.options().family(), context.side()) {
         (Family::Client, _) => "the client port",
@@ -84,7 +84,7 @@ fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
     Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
 }
 
-/// Runs as long as the process: its thread holds nothing that a stop would wait for.
+/// Polls the files until the process exits. The thread holds nothing that a shutdown must wait for.
 fn follow() {
     loop {
         thread::sleep(RELOAD_PAUSE);

@@ -1,4 +1,4 @@
-//! `oxkeeper preflight` finds what keeps a server from starting, with the exit code of the start.
+//! Tests that `oxkeeper preflight` detects startup failures and reports the same exit codes.
 
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};

@@ -1,5 +1,5 @@
-//! Connections of the election port that are protected with TLS and logins, between ours and with
-//! peers that break the rules.
+//! Tests election connections with TLS and SASL, between Oxkeeper servers and with peers that
+//! violate the protocol.
 
 use bytes::Bytes;
 use oxkeeper_config::args::{self, Invocation};

@@ -1,4 +1,4 @@
-//! What the options for clients' logins make of files.
+//! Tests how the client authentication options load their files.
 
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};

@@ -1,5 +1,4 @@
-//! Certificates of the server's ports: from lines of zoo.cfg to a context, and what a start that
-//! fails says.
+//! Tests the creation of TLS contexts from zoo.cfg, and the startup errors for bad settings.
 
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};

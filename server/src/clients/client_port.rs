@@ -1,5 +1,5 @@
-//! The port for clients: accepts connections within the limits, and moves when a reconfiguration
-//! says so.
+//! The listening socket of a client port. Accepts connections subject to `maxClientCnxns` and
+//! `maxCnxns`, and rebinds when a reconfiguration changes this server's client address.
 
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::earlier;
@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Unsent bytes that the kernel takes for a connection. The rest of a large reply stays here, where
-/// all its readers share one copy.
+/// Limit on the unsent bytes in a socket's kernel buffer. The rest of a large reply stays in user
+/// space, where all clients that read the same data share one copy.
 const MAX_KERNEL_UNSENT_BYTES: u32 = 128 << 10;
-/// More distant clients have no such limit: a long link stays full only if the kernel has bytes to
-/// send while the reactor is busy.
+/// Clients with a longer round trip are exempt from that limit: a high-latency link stays saturated
+/// only if the kernel has data to send while the reactor is busy.
 const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 /// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
 /// event.
@@ -31,10 +31,10 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 const MOVE_PAUSE_MS: u64 = 1000;
 
 pub struct ClientPort {
-    /// `None` for a member without clients, and between two addresses with the same port.
+    /// `None` if the server has no client port, or while it rebinds the same port number.
     listener: Option<Listener>,
     limits: Arc<ConnectionLimits>,
-    /// Those for connections in TLS handshakes, if the port begins with one.
+    /// Limits on connections that are still in their TLS handshake. Set only on the secure port.
     handshake_limits: Option<Arc<ConnectionLimits>>,
     /// When connections may be waiting.
     accept_at_ms: Option<u64>,
@@ -42,7 +42,7 @@ pub struct ClientPort {
     reserve: Reserve,
 }
 
-/// What an attempt to accept has found.
+/// The result of one accept attempt.
 pub enum Next {
     Connection(Accepted),
     /// A connection that was closed: a limit is reached, or its socket has failed.
@@ -56,7 +56,7 @@ struct Move {
     at_ms: u64,
 }
 
-/// Notes that a connection is closed because of a limit.
+/// Logs and counts a connection that a limit has rejected.
 pub fn note_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     match refusal {
         Refusal::PerAddress(count) => {
@@ -91,9 +91,9 @@ impl ClientPort {
         }
     }
 
-    /// Creates a port for TLS. The limits of the configuration count there once a handshake is
-    /// done, as in Java, so clients that connect and stay silent do not lock out the others behind
-    /// their address. At most `handshakes` of one address are under way at a time.
+    /// Creates the secure client port. As in ZooKeeper, a connection counts towards the configured
+    /// limits only after its handshake, so idle connections cannot lock out other clients with the
+    /// same IP address. One address may have at most `handshakes` in progress.
     pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
@@ -124,12 +124,12 @@ impl ClientPort {
         earlier(self.accept_at_ms, self.pending_move.map(|pending| pending.at_ms))
     }
 
-    /// Notes that connections may be waiting from this time on.
+    /// Records that connections may be waiting from this time on.
     pub fn accept_at(&mut self, at_ms: u64) {
         self.accept_at_ms = Some(at_ms);
     }
 
-    /// Whether connections may be waiting. Asked once for each event.
+    /// Returns whether connections may be waiting, and clears that flag.
     pub fn is_accept_due(&mut self, now_ms: u64) -> bool {
         self.accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
     }
@@ -193,8 +193,8 @@ impl ClientPort {
         self.pending_move = Some(Move { address, at_ms: now_ms });
     }
 
-    /// Binds a new address. Unlike Java's, the old port stays open until then if the numbers
-    /// differ.
+    /// Rebinds to the pending address. Unlike in ZooKeeper, the old port stays open until that
+    /// succeeds, unless both have the same number.
     pub fn move_if_due(
         &mut self,
         registry: &Registry,

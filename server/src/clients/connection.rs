@@ -1,4 +1,5 @@
-//! One client's connection, as its reactor sees it.
+//! The socket-level state of a client connection: its stream, read buffer, readiness flags and
+//! phase. Protocol state, such as the session and watches, lives in `oxkeeper_replica`'s `Front`.
 
 use crate::clients::deadlines::ConnectionId;
 use oxkeeper_auth::Identity;
@@ -7,18 +8,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a connection is used for. It only goes forward in this list.
+/// The phase of a connection. It only ever advances through these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The first four bytes tell whether it is a four-letter word or a client.
+    /// The first four bytes tell whether it is a four-letter command or a client.
     Beginning,
     /// Requests are read.
     Requests,
-    /// The client begins with TLS: another thread goes on.
+    /// The client has started TLS, so the connection moves to a handshake thread.
     Handshake,
-    /// A four-letter word is being answered. Nothing more is read.
+    /// A four-letter command is being answered. Nothing more is read.
     Word,
-    /// The answer to a four-letter word is being sent.
+    /// The answer to a four-letter command is being sent.
     Answer,
     /// The connection is closed when everything has been sent.
     Closing,
@@ -59,28 +60,28 @@ pub struct Connection {
     pub stream: Stream,
     pub input: ReadBuffer,
     pub peer: SocketAddr,
-    /// Counts the connection in the limits, until a four-letter word has been answered.
+    /// Counts the connection in the limits, until a four-letter command has been answered.
     pub admission: Option<Admission>,
     pub serial: u64,
     pub times: Times,
     pub phase: Phase,
     /// The socket may have bytes to read.
     pub is_readable: bool,
-    /// The socket takes no bytes at the moment.
+    /// The last write to the socket would have blocked.
     pub is_blocked: bool,
-    /// The kernel may buffer as much output as it likes.
+    /// The limit on unsent bytes in the kernel has been lifted.
     pub is_unlimited: bool,
-    /// The peer has closed its side. Reading goes on until it returns the end.
+    /// The peer has closed its side. Reading continues until it returns the end.
     pub is_closed_by_peer: bool,
     /// The connection is in the reactor's list of those to read.
     pub is_listed: bool,
-    /// It has used up its last slice, and is read after the others.
+    /// It used up its last time slice, so it is read after the other connections.
     pub is_heavy: bool,
-    /// A peer that does not take the last bytes has got a deadline.
+    /// A deadline is set for the peer to read the remaining output.
     pub has_final_deadline: bool,
-    /// In a box, since only four-letter words have one.
+    /// Boxed, because only four-letter commands use it.
     pub answer: Option<Box<UnsentAnswer>>,
-    /// Dropped with the connection, so that a word without a reader is not answered.
+    /// Dropped with the connection, which cancels its pending four-letter command.
     pub alive: Option<Arc<()>>,
 }
 
@@ -121,16 +122,14 @@ pub struct Accepted {
     pub stream: Stream,
     pub peer: SocketAddr,
     pub admission: Admission,
-    /// The limits that count the connection from the end of its handshake on, in place of those of
-    /// `admission`.
+    /// The limits that replace those of `admission` once the TLS handshake is complete.
     pub limits_later: Option<Arc<ConnectionLimits>>,
     pub is_by_secure_port: bool,
-    /// What the client has proven in a TLS handshake.
+    /// The identities from the client's TLS certificate.
     pub identities: Vec<Identity>,
 }
 
-/// Counts the bytes of an answer to a four-letter word in the sum of all that have not been sent,
-/// until it is dropped.
+/// Adds the size of a four-letter command's response to a shared total until it is dropped.
 pub struct UnsentAnswer {
     sum: Arc<AtomicUsize>,
     bytes: usize,

@@ -1,7 +1,8 @@
-//! The times at which a reactor checks whether the clients of its connections are alive.
+//! A timer queue for the idle timeouts of client connections.
 //!
-//! An active connection is checked once in its timeout, however busy it is. Times are rounded up,
-//! so that thousands of idle connections do not wake the reactor one by one.
+//! Activity does not reschedule a timer: each connection is checked once per timeout, however busy
+//! it is. Deadlines are rounded up, so that thousands of idle connections do not wake the thread
+//! one by one.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ pub struct ConnectionId {
 #[derive(Default)]
 pub struct Deadlines {
     by_time: BTreeMap<u64, Vec<ConnectionId>>,
-    /// The first time, which is asked for in every turn.
+    /// The earliest deadline, cached because every loop iteration needs it.
     next_ms: Option<u64>,
 }
 

@@ -1,9 +1,9 @@
-//! TLS handshakes of clients.
+//! A thread pool that performs TLS handshakes with clients.
 //!
-//! A signature costs as much as a thousand reads, and after a restart all clients come at once. So
-//! handshakes have threads of their own, with a lower priority than the reactors. Each thread polls
-//! its connections: a silent or slow one costs memory and no time. An open connection goes to a
-//! reactor.
+//! One signature costs as much as a thousand reads, and after a restart all clients reconnect at
+//! once. Handshakes therefore run at a lower priority than the reactors (the client I/O threads).
+//! The sockets are non-blocking, so a slow client costs memory but never blocks a thread.
+//! Established connections are passed to a reactor.
 
 use crate::clients::client_port::{Next, note_refusal};
 use crate::clients::connection::Accepted;
@@ -30,18 +30,18 @@ const WAKE: Token = Token(usize::MAX);
 const EVENTS_PER_TURN: usize = 256;
 /// One read takes a whole message of a handshake, and leaves most of what follows to the reactor.
 const SCRATCH_BYTES: usize = 16 << 10;
-/// Handshakes at the same time, unless netty.server.outstandingHandshake.limit says otherwise.
+/// Default for `netty.server.outstandingHandshake.limit`.
 const MOST_HANDSHAKES: usize = 16_384;
-/// Bytes that the unfinished messages of a thread's clients may take together.
+/// Per-thread limit on the memory for partially received handshake messages.
 const MOST_WAITING_BYTES: usize = 32 << 20;
-/// Reads of a refused client's bytes for each event. Whoever sends more waits for its deadline.
+/// Reads per event when draining a rejected client. One that sends more is left to time out.
 const DISCARDED_READS: usize = 16;
-/// Added to the priority number of the threads.
+/// Nice increment of the handshake threads.
 const NICENESS: i32 = 10;
-/// Handshakes that begin before the thread looks again for those that go on.
+/// New handshakes to start before the thread polls those in progress again.
 const BEGUN_PER_TURN: usize = 4;
 
-/// The way to the threads.
+/// A handle for submitting connections to the pool.
 pub struct Handshakes {
     threads: Vec<Arc<Queue<Guest>>>,
     next: AtomicUsize,
@@ -52,7 +52,7 @@ pub struct Handshakes {
 /// A connection whose client begins with TLS.
 struct Guest {
     accepted: Accepted,
-    /// Bytes that a reactor has read to find that out.
+    /// Bytes that a reactor has already read to detect TLS.
     received: Vec<u8>,
     _place: PlaceInCrowd,
 }
@@ -67,10 +67,10 @@ impl Drop for PlaceInCrowd {
 }
 
 impl Handshakes {
-    /// Starts the threads, one for each core.
+    /// Starts one thread per reactor.
     ///
     /// # Errors
-    /// The system has no thread or no poll for us.
+    /// A thread or its poll cannot be created.
     pub fn start(
         threads: &mut ThreadGroup,
         services: &Arc<Services>,
@@ -108,7 +108,7 @@ impl Handshakes {
         }))
     }
 
-    /// Returns how many of one address may be under way, so that others have room.
+    /// Returns the limit on concurrent handshakes per IP address, which leaves capacity for others.
     pub fn most_of_address(&self) -> usize {
         (self.most / 2).max(1)
     }
@@ -130,7 +130,7 @@ impl Handshakes {
         }
     }
 
-    /// Passes on what a port for TLS has accepted. Returns false if there was nothing.
+    /// Submits a connection from the secure port. Returns false if the accept queue was empty.
     pub fn take(&self, next: Next, recorder: &Recorder) -> bool {
         match next {
             Next::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
@@ -141,7 +141,7 @@ impl Handshakes {
     }
 }
 
-/// One thread.
+/// The state of one handshake thread.
 struct Handshaker {
     services: Arc<Services>,
     tasks: Tasks,
@@ -152,13 +152,13 @@ struct Handshaker {
     queue: Arc<Queue<Guest>>,
     wakeup: Arc<Wakeup>,
     clients: Vec<Option<Client>>,
-    /// Clients whose handshakes have not begun. Those under way go first: they are done one after
-    /// another and not all at the end.
+    /// Clients whose handshakes have not started. Those in progress have priority, so that in a
+    /// burst handshakes complete steadily instead of all at the end.
     newcomers: VecDeque<u32>,
     free: Vec<u32>,
     next_serial: u64,
     deadlines: Deadlines,
-    /// Time that this thread has worked. No client pays for it with its deadline.
+    /// Total busy time of this thread, which does not count towards handshake timeouts.
     worked: Duration,
     waiting_bytes: usize,
     scratch: Vec<u8>,
@@ -169,21 +169,21 @@ struct Handshaker {
 struct Client {
     guest: Guest,
     session: Session,
-    /// What the client has said behind its handshake.
+    /// Application data that the client sent right after its handshake.
     plain: Vec<u8>,
     unsent: WriteBuffer,
     serial: u64,
     is_newcomer: bool,
-    /// The alert that says why is on its way. What the client sends is discarded: closing with
-    /// unread bytes would cause a reset, which destroys the alert.
+    /// A TLS alert has been sent. Further input is discarded, because closing with unread bytes
+    /// would send a TCP reset and could drop the alert.
     is_refused: bool,
 }
 
-/// How far a handshake is.
+/// The state of a handshake after a step.
 enum Progress {
     Waits,
     IsOpen,
-    /// The client has broken the rules, or its certificate is not accepted.
+    /// The client violated the protocol, or its certificate was rejected.
     Refused(String),
 }
 
@@ -217,7 +217,7 @@ impl Handshaker {
         }
     }
 
-    /// Returns the time by a clock that stands still while this thread works.
+    /// Returns the clock for handshake timeouts: monotonic time minus this thread's busy time.
     fn patience_ms(&self) -> u64 {
         self.services.now().mono_ms.saturating_sub(self.worked.as_millis() as u64)
     }
@@ -307,14 +307,13 @@ impl Handshaker {
         }
     }
 
-    /// Goes on with a handshake as far as the client's bytes allow.
+    /// Advances a handshake as far as the received bytes allow.
     fn advance(&mut self, slot: u32) {
         let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer)
         else {
             return;
         };
-        // The kernel may let this thread work until its next tick, which can be 4 ms, before it
-        // lets a reactor run.
+        // Without a yield, a runnable reactor may wait for the next scheduler tick, up to 4 ms.
         std::thread::yield_now();
         let peer = client.guest.accepted.peer;
         self.waiting_bytes -= client.session.waiting_bytes();
@@ -389,7 +388,7 @@ impl Handshaker {
     }
 
     fn refuse(&self, peer: std::net::SocketAddr, reason: &str) {
-        // In Java's words, by which operators search.
+        // Operators search for ZooKeeper's wording.
         warn!("Unsuccessful handshake with session 0x0 of {}: {reason}", JavaAddress(peer));
         self.recorder.add(Counter::UnsuccessfulHandshake, 1);
         self.services.metrics.count_lasting(Lasting::AuthFailed);

@@ -1,11 +1,12 @@
-//! The metrics of the budget for unsent bytes and of the rate limits, for `/metrics`.
+//! Prometheus metrics for client flow control: the memory used by unsent responses
+//! (`oxkeeper.maxUnsentBytes`), and the counters of each rate limit rule.
 
 use oxkeeper_monitor::metrics::prometheus::{Family, Sample};
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::limits::rates::Limit;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Returns the metrics. Those of rules are there only while there are rules.
+/// Returns the metric families. The per-rule families are omitted if there are no rules.
 pub fn families(limits: &Limits) -> Vec<Family> {
     let family = |name: &str, kind, help: &str, samples| Family {
         name: name.to_owned(),

@@ -1,4 +1,5 @@
-//! Threads for steps of SASL exchanges that may wait for files, as those of Kerberos do.
+//! A thread pool for SASL steps that may block, such as Kerberos reading its keytab. Running them
+//! here keeps a slow disk from stalling the client I/O threads.
 
 use crate::clients::tasks::{ReactorTask, Tasks};
 use crate::dispatch::services::Services;
@@ -12,20 +13,20 @@ use oxkeeper_replica::front::LoginStep;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
-/// Steps at the same time. Each takes less than a millisecond unless the disk is slow.
+/// A step takes less than a millisecond unless the disk is slow, so a few threads suffice.
 const THREADS: usize = 4;
 
-/// A step of a connection of this reactor. A connection has one at a time, which bounds the queue.
+/// A SASL step and the reactor that gets its result. The queue is bounded because a connection has
+/// at most one step pending.
 pub struct Step {
     pub reactor: usize,
     pub step: LoginStep,
 }
 
-/// Starts the threads if the mechanism needs them. They end with the reactors, which have the
-/// sender.
+/// Starts the threads if the SASL mechanism can block. They exit when the reactors drop the sender.
 ///
 /// # Errors
-/// The system has no thread for us.
+/// A thread cannot be spawned.
 pub fn start(
     threads: &mut ThreadGroup,
     services: &Services,

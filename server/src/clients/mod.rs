@@ -1,7 +1,7 @@
-//! The threads that serve clients.
+//! Client networking, the counterpart of ZooKeeper's `ServerCnxnFactory`.
 //!
-//! A [`reactor`] owns its connections. Work that takes long goes to other threads ([`handshakes`],
-//! [`logins`]), which hand their results back as [`tasks`].
+//! Each [`reactor`] is an event loop that owns a share of the connections. Slow work runs in thread
+//! pools ([`handshakes`], [`logins`]), which return their results as [`tasks`].
 
 pub mod client_port;
 pub mod connection;

@@ -1,4 +1,5 @@
-//! The thread that follows the file of rate limits, and logs which rules are exceeded.
+//! Polls `oxkeeper.rateLimitsFile` and applies changed rules without a restart. If the file is
+//! invalid, the previous rules stay active. Also logs each exceeded rule, at most once a minute.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -13,12 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Time between two looks at the file.
+/// Polling interval for the file.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Least time between two lines about one rule, milliseconds.
+/// Minimum time between two warnings about the same rule.
 const REPORT_INTERVAL_MS: u64 = 60_000;
 
-/// The last line about a rule.
+/// The state of a rule when it was last logged.
 struct Report {
     limit: Arc<Limit>,
     exceeded: u64,
@@ -28,12 +29,13 @@ struct Report {
 /// Starts the thread if there is a file.
 ///
 /// # Errors
-/// The system has no thread for us.
+/// A thread cannot be spawned.
 pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<(), Failure> {
     let Some(path) = dispatcher.services.config.clients.rate_limits_file.clone() else {
         return Ok(());
     };
-    // Before the reactors run: after a reload they have clients at once.
+    // Install the rules before the reactors start, because after a reload they already have
+    // clients.
     let rules = Ok(dispatcher.services.config.clients.rate_limits.clone());
     adopt(&dispatcher.reactors[0].limits.rates, &path, &rules);
     let dispatcher = dispatcher.clone();

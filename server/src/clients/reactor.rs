@@ -1,11 +1,12 @@
-//! A reactor: a poll and its share of the clients' connections.
+//! A reactor: the event loop of one client I/O thread, with its share of the connections.
 //!
-//! In each turn it reads the connections that have bytes, lets its front answer the reads, passes
-//! all writes to the core at once, and sends the output of each connection with one call. While it
-//! sleeps, the thread that has applied a few writes may send their replies (`standing_in`).
+//! The reactor does the socket I/O, and its [`Front`] is the state machine that speaks the client
+//! protocol. In each loop iteration (a turn), the reactor reads the ready sockets, lets the front
+//! answer reads from the tree, submits all writes to the shared `Core` in one batch, and sends each
+//! connection's output with one system call.
 //!
-//! Reading and sending each have a few milliseconds of a turn, and a connection has one of them.
-//! What is left waits for the next turn, behind the other connections.
+//! For fairness, reading and sending each get a few milliseconds per turn, and a single connection
+//! gets about one. Remaining work waits for the next turn, behind the other connections.
 
 mod accepting;
 mod driving;
@@ -57,23 +58,23 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 use stopwatch::Stopwatch;
 
-/// The token of the port for clients.
+/// The token of the client port.
 const LISTEN: Token = Token(usize::MAX - 1);
-/// The token of the port for clients that takes TLS alone.
+/// The poll token of the secure client port.
 const LISTEN_SECURE: Token = Token(usize::MAX - 2);
-/// Bytes that all connections of a reactor are read into.
+/// Size of the read buffer that all connections of a reactor share.
 const SCRATCH_BYTES: usize = 256 << 10;
-/// Connections accepted in one turn, so that a crowd does not hold up those that are open.
+/// Limit on accepts per turn, so that a connection storm does not starve existing clients.
 const ACCEPTS_PER_TURN: usize = 256;
 const EVENTS_PER_TURN: usize = 1024;
-/// Bound on lingering connections, which no other limit counts.
+/// Limit on lingering connections, which no other limit counts.
 const MOST_LINGERING: usize = 256;
 
-/// The ports for clients. The first reactor has them.
+/// The client ports. Only the first reactor has any.
 #[derive(Default)]
 pub struct Ports {
     pub plain: Option<ClientPort>,
-    /// Takes TLS alone.
+    /// The TLS-only port.
     pub secure: Option<ClientPort>,
 }
 
@@ -85,13 +86,13 @@ impl Ports {
     }
 }
 
-/// Threads that do for the reactors what takes long.
+/// Handles to the threads that do slow work for the reactors.
 #[derive(Clone)]
 pub struct Helpers {
     pub words: Sender<Question>,
     /// `None` if no port takes TLS.
     pub handshakes: Option<Arc<Handshakes>>,
-    /// `None` if no step of a login blocks.
+    /// `None` if SASL steps never block.
     pub logins: Option<Sender<Step>>,
 }
 
@@ -104,13 +105,13 @@ pub struct Reactor {
     ports: Ports,
     /// False while a reload lets new connections wait in the backlog.
     is_accepting: bool,
-    /// Whether a reload has brought the front to rest.
+    /// Whether a reload has quiesced the front.
     is_quiesced: bool,
     /// The reactor that gets the next accepted connection.
     next_reactor: usize,
     helpers: Helpers,
     recorder: Recorder,
-    /// In boxes, since each is taken out while it is read.
+    /// Boxed, because a connection is moved out while it is read.
     connections: Vec<Option<Box<Connection>>>,
     outputs: Outputs,
     ready: Ready,
@@ -126,9 +127,10 @@ pub struct Reactor {
     front_timer_ms: Option<u64>,
     /// Oldest first.
     lingering: VecDeque<ConnectionId>,
-    /// When the thread wants to wake at the latest.
+    /// The deadline of the current poll.
     wakes_by_ms: Option<u64>,
-    /// When it last woke much later than that. Silence before that time is not the clients'.
+    /// When the thread last overslept that deadline. Idle time before then does not count against
+    /// clients.
     delayed_ms: u64,
     tasks: Vec<ReactorTask>,
     scratch: Vec<u8>,
@@ -201,8 +203,8 @@ impl Reactor {
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
 
-    /// `has_mail`: other threads may have left tasks and items of the inbox without an event for
-    /// them.
+    /// Runs one loop iteration. `has_mail` means that other threads may have queued tasks or inbox
+    /// items without waking the poll.
     fn turn(
         &mut self,
         now: Now,
@@ -293,7 +295,7 @@ impl Reactor {
         self.dispatcher.reactors[self.index].has_inbox_items()
     }
 
-    /// Has the front handle the items of its inbox.
+    /// Lets the front process the replies and watch events in its inbox.
     fn drain(&mut self, now: Now, front: &mut Front) {
         let tree = self.dispatcher.tree();
         front.drain(now, &tree, &mut self.outputs);
@@ -301,7 +303,7 @@ impl Reactor {
         self.resume();
     }
 
-    /// Lists the connections that the front no longer pauses.
+    /// Marks the connections that the front has unpaused as ready to read.
     fn resume(&mut self) {
         for slot in self.outputs.resumes.drain(..) {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
@@ -311,14 +313,13 @@ impl Reactor {
         }
     }
 
-    /// Passes the writes of all connections to the core, and steps of logins that may block to
-    /// their threads.
+    /// Submits this turn's writes to the core, and blocking SASL steps to their thread pool.
     #[inline(always)]
     fn submit(&mut self, now: Now, front: &mut Front) {
         if !front.login_steps().is_empty() {
             for step in front.login_steps().drain(..) {
                 if let Some(logins) = &self.helpers.logins {
-                    // The threads end after the reactors, so somebody receives it.
+                    // Cannot fail: the pool outlives the reactors.
                     let _ = logins.send(Step { reactor: self.index, step });
                 }
             }
@@ -331,7 +332,8 @@ impl Reactor {
         }
     }
 
-    /// Divides the time of the core's checks among the connections that have caused them.
+    /// Charges the CPU time of the last submission to its connections, in proportion to their
+    /// bytes.
     #[inline]
     fn count_time_of_writers(&mut self, front: &mut Front) {
         let (lap_us, mut before) = (self.stopwatch.lap(), 0);
@@ -383,9 +385,9 @@ impl Reactor {
         self.tasks = tasks;
     }
 
-    /// Closes connections whose clients are silent, by Java's rule: nothing was read or written for
-    /// the timeout of the session. Without a session the whole time is limited, and the peer of an
-    /// ending connection has to take some bytes in each such time.
+    /// Closes idle connections by ZooKeeper's rule: nothing was read or written for the session
+    /// timeout. `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a
+    /// session, and the time that a closing connection may go without sending.
     fn close_silent(&mut self, now: Now, front: &mut Front) {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
@@ -400,7 +402,7 @@ impl Reactor {
                 | Phase::Answer
                 | Phase::Closing
                 | Phase::Lingering => active_ms + limit_ms,
-                // The session of a client that is gone expires first.
+                // The extra tick lets a dead client's session expire first.
                 Phase::Beginning | Phase::Requests if front.has_session(id.slot) => {
                     active_ms
                         + front.timeout_ms(id.slot)

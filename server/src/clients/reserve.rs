@@ -1,9 +1,9 @@
-//! Keeps the connections of clients out of the descriptors that the server needs for itself.
+//! Reserves file descriptors for the server's own files and quorum connections, so that clients
+//! cannot exhaust them.
 //!
-//! While clients have all that they may, a new connection is closed at once, so that its client
-//! tries another member. Four-letter words are still answered on the plain port, since probes and
-//! operators use them. A few connections therefore wait here until their first bytes tell what
-//! they are.
+//! Once clients have used their share, new client connections are closed so that they fail over to
+//! another server. Four-letter commands still work on the plaintext port, because health probes
+//! depend on them. To tell the two apart, a few connections wait here for their first bytes.
 
 use log::warn;
 use oxkeeper_monitor::four_letter::{Command, may_be_long};
@@ -16,10 +16,10 @@ use std::net::SocketAddr;
 /// Connections that wait for their first bytes. A new one replaces the oldest.
 const MOST_WAITING: usize = 16;
 const LONGEST_WAIT_MS: u64 = 1000;
-/// These connections are in no poll. They are looked at with this interval.
+/// Interval for peeking at the waiting connections, which are not registered with a poll.
 const LOOK_INTERVAL_MS: u64 = 10;
 
-/// What an attempt to accept has found.
+/// The result of one accept attempt.
 pub enum Arrival {
     Connection(Stream, SocketAddr),
     /// A connection was closed for lack of descriptors.
@@ -27,7 +27,7 @@ pub enum Arrival {
     Nothing,
 }
 
-/// Accepts the connections of one port for clients.
+/// Accepts the connections of one client port.
 #[derive(Default)]
 pub struct Reserve {
     waiting: VecDeque<Unknown>,
@@ -41,11 +41,11 @@ struct Unknown {
 }
 
 impl Reserve {
-    /// Returns the next connection that may be served. `takes_words` is false on a port for TLS,
-    /// where a word cannot be told from a client before the handshake.
+    /// Returns the next connection that may be served. `takes_words` is false on the secure port,
+    /// where a four-letter command cannot be recognised before the handshake.
     ///
     /// # Errors
-    /// Those of [`Listener::accept`].
+    /// See [`Listener::accept`].
     pub fn accept(
         &mut self,
         listener: &Listener,
@@ -79,7 +79,7 @@ impl Reserve {
         (!self.waiting.is_empty()).then_some(now_ms + LOOK_INTERVAL_MS)
     }
 
-    /// Takes out the first waiting connection that has shown what it is, or whose time is over.
+    /// Removes the first waiting connection that has sent four bytes, closed or timed out.
     fn decide(&mut self, now_ms: u64) -> Option<Arrival> {
         let (at, word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
             let mut first = [0; 4];

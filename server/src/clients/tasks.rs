@@ -1,4 +1,5 @@
-//! What passes between reactors and the threads that work for them.
+//! The messages between the reactors (client I/O threads) and other threads: new connections,
+//! four-letter commands and their responses, SASL results and reload steps.
 
 use crate::clients::connection::{Accepted, UnsentAnswer};
 use crate::clients::deadlines::ConnectionId;
@@ -10,15 +11,15 @@ use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
-/// Bound on tasks that wait for a reactor.
+/// Limit on tasks that wait for a reactor.
 const MOST_TASKS: usize = 1 << 16;
 
 /// A task that another thread gives to a reactor.
 pub enum ReactorTask {
     Serve(Accepted),
-    /// Moves the port for clients.
+    /// Moves the client port.
     Move(SocketAddr),
-    /// Sends the answer to a four-letter word, and ends the connection.
+    /// Sends the answer to a four-letter command, and ends the connection.
     Answer {
         connection: ConnectionId,
         text: Vec<u8>,
@@ -26,18 +27,18 @@ pub enum ReactorTask {
     },
     /// Answers a client after a step of its SASL exchange.
     Login(LoginStep),
-    /// Takes a step of a reload, and reports what is still under way.
+    /// Performs a reload step, and reports the work that is still in progress.
     Reload(ReloadStep, Sender<Unfinished>),
 }
 
-/// How far the clients of a reactor are held up for a reload.
+/// The stages in which a reload pauses a reactor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReloadStep {
-    /// No connection is accepted, and those with TLS are ended when they are idle.
+    /// Stops accepting connections, and closes TLS connections when they are idle.
     Settle,
-    /// Nothing is read either, except for logins.
+    /// Also stops reading, except for SASL exchanges in progress.
     Quiesce,
-    /// Not at all.
+    /// Returns to normal operation.
     Resume,
 }
 
@@ -46,7 +47,7 @@ pub enum ReloadStep {
 pub struct Unfinished {
     pub requests: bool,
     pub logins: bool,
-    /// Four-letter words, and the last output of other connections that are being ended.
+    /// Four-letter commands, and the last output of other connections that are being ended.
     pub words: bool,
     /// Connections with TLS that are still served.
     pub tls: bool,
@@ -70,7 +71,7 @@ pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
     reactors.iter().map(|reactor| Queue::new(MOST_TASKS, reactor.wakeup.clone())).collect()
 }
 
-/// A four-letter word from a connection.
+/// A four-letter command from a connection.
 #[derive(Clone, Debug)]
 pub struct Question {
     pub reactor: usize,

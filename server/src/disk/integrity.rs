@@ -1,5 +1,6 @@
-//! Keeps the files able to rebuild the tree: checks them, and replaces lost or corrupt ones with a
-//! snapshot from memory.
+//! Detects snapshots and transaction logs that are deleted or corrupted while the server runs, and
+//! repairs the data directory by writing a new snapshot from memory. Otherwise the loss would show
+//! only at the next restart, when the in-memory copy is gone.
 
 use crate::disk::last_committed::record;
 use crate::disk::snapshots::{SnapshotRequests, Taken};
@@ -30,7 +31,7 @@ pub enum Depth {
     Full,
 }
 
-/// A reload holds this lock until the exec, so that no repair is under way then.
+/// A reload holds this lock until the exec, so that no repair is in progress then.
 pub type SharedFileGuard = Arc<Mutex<FileGuard>>;
 
 pub struct FileGuard {
@@ -43,10 +44,10 @@ impl FileGuard {
         Arc::new(Mutex::new(Self { dispatcher, snapshots }))
     }
 
-    /// Checks the files, and repairs them if necessary. Health reports what is found.
+    /// Checks the files, repairs them if necessary, and updates the health status.
     ///
     /// # Errors
-    /// A start might not get the present state from the files.
+    /// A restart might not recover the current state from the files.
     pub fn ensure(&self, depth: Depth) -> io::Result<()> {
         let services = &self.dispatcher.services;
         let mut repairs = 0;
@@ -178,7 +179,7 @@ pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
 /// writer has rolled the log, and is the caller or paused.
 ///
 /// # Errors
-/// The files are still damaged.
+/// The files are still corrupt.
 pub fn repair_without_quorum(
     dispatcher: &Dispatcher,
     snapshots: &SnapshotRequests,
@@ -197,7 +198,7 @@ pub fn repair_without_quorum(
     })
 }
 
-/// Replaces the damaged files. Takes a snapshot only if they are part of the history.
+/// Replaces the corrupt files. Takes a snapshot only if they are part of the history.
 fn replace_damaged(
     dispatcher: &Dispatcher,
     take: impl FnOnce() -> io::Result<Taken>,
@@ -215,7 +216,7 @@ fn replace_damaged(
     store.finish_repair(&damage)
 }
 
-/// Saves the tree before an exit with damaged files. Returns the outcome for the operator.
+/// Saves the tree before an exit with corrupt files. Returns the outcome for the operator.
 pub fn rescue(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
     let mut store = unpoisoned(store.lock());

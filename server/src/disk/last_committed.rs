@@ -1,5 +1,6 @@
-//! Records the last committed transaction beside the epochs. A crash between two records leaves an
-//! older one, which claims less and is therefore safe.
+//! Persists the last committed zxid in `oxkeeper.epochs`, so that the next startup can detect that
+//! committed transactions are missing from the log. The record may lag after a crash, which is
+//! safe: it is only a lower bound.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -19,7 +20,8 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
         return last;
     };
     let store = unpoisoned(services.store.lock());
-    // With our record, a restored backup would seem to have lost transactions.
+    // The data directory was replaced. Writing our record into it would make a restored backup
+    // appear to have lost transactions.
     if store.is_displaced() {
         return last;
     }

@@ -1,7 +1,7 @@
-//! Locks of the data directories that outlive a reload.
+//! Keeps the data directories locked across the exec of a reload.
 //!
-//! A lock belongs to an open file. The new program inherits that file and uses it in place of a
-//! new lock, so there is no moment at which a second server or a restore could get in.
+//! An `flock` belongs to the open file. The new binary inherits that file and reuses it instead of
+//! locking again, so a second server or a restore can never take the lock in between.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_store::disk::{Entry, Identity, Lock, OpenMode};
@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, Weak};
 /// The real disk, which also remembers the files of its locks.
 pub struct LockingDisk {
     disk: DiskRef,
-    /// Weak, so that a lock still ends with its store.
+    /// Weak, so that dropping the store releases its locks.
     locks: Mutex<Vec<Weak<File>>>,
 }
 
@@ -50,7 +50,7 @@ impl LockingDisk {
 
 impl Disk for LockingDisk {
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        // The real disk knows what each kind of failure means.
+        // On failure, retry through the real disk, which classifies the error.
         self.find_or_lock(path).map(|file| Some(Lock::new(file))).or_else(|_| self.disk.lock(path))
     }
 

@@ -1,5 +1,5 @@
-//! The thread that has the last committed transaction recorded: when the server begins to serve, and
-//! every 10 s. On the same occasions it checks the files.
+//! A background thread that checks the data files and persists the last committed zxid. It runs
+//! every 10 s, and whenever the server starts serving.
 
 use crate::disk::integrity::{Depth, SharedFileGuard};
 use crate::disk::last_committed::record;

@@ -1,5 +1,6 @@
-//! The threads that write files, and the recovery from them. `oxkeeper-store` and `oxkeeper-ledger`
-//! decide what is written in which order.
+//! The server's disk I/O: the transaction log writer, snapshots, purging, integrity checks,
+//! recovery and restore. File formats and crash-safe ordering belong to `oxkeeper-store` and
+//! `oxkeeper-ledger`.
 
 pub mod integrity;
 pub mod last_committed;

@@ -1,4 +1,5 @@
-//! Slows bulk I/O down while clients are writing, so that the fsyncs of the log get the disk.
+//! Throttles background I/O (snapshots and purging) while clients are writing, so that it does not
+//! delay the fsyncs of the transaction log.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_proto::Zxid;

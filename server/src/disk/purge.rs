@@ -1,6 +1,7 @@
-//! Deletes the snapshots and logs that newer, verified snapshots replace (`autopurge`).
+//! Implements `autopurge`: deletes old snapshots and transaction logs, but only after the retained
+//! snapshots have been read back and verified.
 //!
-//! Elections and synchronisations need the store, so it is locked for one file at a time.
+//! Elections and learner syncs also need the store, so it is locked for one file at a time.
 
 use crate::disk::pacing::Pacer;
 use crate::dispatch::dispatcher::Dispatcher;

@@ -1,4 +1,6 @@
-//! Recovers the state of the server from its files.
+//! Rebuilds the data tree at startup: loads the newest valid snapshot and replays the transaction
+//! log. After a reload, replay stops at the last transaction that the previous binary applied, so
+//! that later ones still trigger the clients' watches.
 
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::Replayed;
@@ -19,8 +21,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Limit for the end of the server before a restore. A request to the AdminServer may hold its
-/// directory for a moment.
+/// How long to wait for the data directory lock after a restore. An AdminServer request may briefly
+/// keep the old server instance alive.
 const RELEASE_LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Recovered {
@@ -28,15 +30,16 @@ pub struct Recovered {
     pub tree: Tree,
     /// The zxid of the newest snapshot.
     pub snapshot_zxid: Option<Zxid>,
-    /// The transactions behind it.
+    /// The transactions replayed on top of it.
     pub replayed: Replayed,
-    /// After a reload: those that are not applied, if the tree is the one of the previous program.
+    /// After a reload, the logged but unapplied transactions. `None` unless the tree matches that
+    /// of the previous binary.
     pub tail: Option<Tail>,
-    /// Knows the locks of the store.
+    /// Tracks the store's directory locks.
     pub disk: Arc<LockingDisk>,
 }
 
-/// As [`recover`], but waits until the server before a restore has released the directory.
+/// Like [`recover`], but waits for the old server instance to release the data directory.
 ///
 /// # Errors
 /// As [`recover`].
@@ -59,15 +62,15 @@ pub fn recover_after_restore(
     }
 }
 
-/// Loads the newest snapshot and replays the log behind it.
+/// Loads the newest snapshot and replays the later transactions.
 ///
 /// # Errors
-/// The files cannot be read, are damaged, or belong to a running server.
+/// The files cannot be read, are corrupt, or belong to a running server.
 pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
     recover_after_reload(config, metrics, now, &[], None)
 }
 
-/// As [`recover`], with the locks of the previous program, and only up to the transaction that it
+/// As [`recover`], with the locks of the previous binary, and only up to the transaction that it
 /// has applied last.
 ///
 /// # Errors
@@ -115,9 +118,9 @@ pub fn recover_after_reload(
         );
     }
     recorder.observe(Summary::DbInitTime, begun.elapsed().as_millis() as i64);
-    // Neither Java's servers nor ours start on a first log without a snapshot, so the snapshot has
-    // to exist before. No transaction tells of deleted orphans, so the next start needs a snapshot,
-    // too.
+    // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
+    // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
+    // (`removed-without-a-record`).
     if needs_snapshot || !orphaned.is_empty() {
         write_first_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::of("cannot write the initial snapshot"))?;
@@ -125,7 +128,7 @@ pub fn recover_after_reload(
     Ok(recovered)
 }
 
-/// Builds the tree from a snapshot and the log behind it.
+/// Builds the tree from a snapshot and the later transactions.
 fn load(
     config: &ServerConfig,
     (opened, disk): (Opened<Tree>, Arc<LockingDisk>),
@@ -164,7 +167,7 @@ fn load(
         oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, stop, count, report)
             .map_err(|failure| Failure::unexpected(failure.reason))?;
     replayed.has_diverged = !is_right;
-    // As in Java, an empty database has loaded nothing.
+    // As in ZooKeeper, an empty database has loaded nothing.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, begun.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);

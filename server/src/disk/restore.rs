@@ -1,10 +1,9 @@
-//! Restores a snapshot that the AdminServer receives. It is received and checked while the server
-//! runs. Then the server stops, the snapshot replaces all files, and the server starts again in the
-//! same process.
+//! Implements the AdminServer's `restore` command. The uploaded snapshot is stored and verified
+//! while the server keeps running. The server then stops, installs it, and restarts in the same
+//! process. The old files are moved aside.
 //!
-//! Java replaces the database under its connections, and keeps logs that do not follow it. Here
-//! connections are closed for a moment, and the files match what is served. The old files are kept
-//! aside.
+//! ZooKeeper swaps the database under live connections and keeps logs that no longer match it.
+//! Restarting disconnects clients briefly, but guarantees that the files match the served data.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
@@ -40,14 +39,14 @@ pub struct Staged {
     pub zxid: Zxid,
 }
 
-/// Stops the server in favour of a staged snapshot.
+/// Asks the main thread to stop the server and install a staged snapshot.
 pub struct RestoreRequest {
     staged: Mutex<Option<Staged>>,
     signals: Handle,
 }
 
 impl RestoreRequest {
-    /// `signals` are those that the server waits for: closing them ends it.
+    /// The main thread waits on `signals`, so closing that handle stops the server.
     pub fn new(signals: Handle) -> Self {
         Self { staged: Mutex::default(), signals }
     }
@@ -62,11 +61,10 @@ impl RestoreRequest {
     }
 }
 
-/// Receives a snapshot and checks all of it.
+/// Receives a snapshot and verifies it completely.
 ///
 /// # Errors
-/// The bytes are no snapshot, their sender is too slow, the server is stopping, or the disk has
-/// failed.
+/// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
@@ -86,7 +84,7 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
     let mut piece = vec![0; PIECE_BYTES];
     let mut received_at = Instant::now();
     loop {
-        // The rest could take an hour.
+        // A slow upload must not delay the shutdown.
         if services.is_stopping() {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is shutting down"));
         }

@@ -1,5 +1,6 @@
-//! Notes the addresses and identities of sessions for `oxkeeper history`. Reactors only add to a
-//! bounded queue, and a thread of its own writes the file.
+//! Records each session's client address and identities in `oxkeeper.sessions`, so that `oxkeeper
+//! history` can show who made a change. Client I/O threads only push to a bounded queue; a
+//! background thread writes the file.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -15,17 +16,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The pause after a write. In a storm of connections the notes of this time share one write, and
-/// the reactors need not wake the thread.
+/// Delay after each write. It batches the records of a connection storm, and saves the reactors
+/// from waking the thread.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Turns what the fronts see into notes.
+/// Converts connection events into session records.
 pub struct NoteTaker(pub Arc<Queue>);
 
 impl Witness for NoteTaker {
     fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]) {
-        // The server ends a session for an operator over a connection of its own, which is not the
-        // session's client.
+        // `endsession` closes a session over an internal connection, which is not its client.
         if identities.iter().any(is_closer) {
             return;
         }

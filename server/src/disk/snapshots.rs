@@ -1,5 +1,5 @@
-//! Snapshots of the running server, one at a time: the tree is copied in small pieces, while
-//! requests go on.
+//! Writes snapshots on a background thread, one at a time. Each is serialised in small chunks from
+//! a copy-on-write view of the tree, so it is consistent at one zxid while requests continue.
 
 use crate::disk::pacing::Pacer;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -19,13 +19,13 @@ use std::time::{Duration, Instant};
 
 /// Bytes that are copied under one lock of the tree: some tens of microseconds.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Sleep after each piece, in percent of the time that it took, by [`SnapshotState::urgency`]. It
-/// leaves the disk to the log's syncs and the cores to the reactors. An urgent snapshot takes more:
-/// the log that a start replays must not grow for ever.
+/// Sleep after each chunk, as a percentage of its duration, indexed by [`SnapshotState::urgency`].
+/// This leaves disk bandwidth for log fsyncs and CPU for the reactors. An overdue snapshot sleeps
+/// less, to bound the log that a restart must replay.
 const WRITING_REST_PERCENT: [u32; 3] = [200, 100, 25];
-/// The same while the file is read back: disks prefer reads to the log's syncs.
+/// The same for verifying the file. It is higher because disks favour reads over fsyncs.
 const READING_REST_PERCENT: [u32; 3] = [800, 400, 100];
-/// Limit for the snapshot that is being written, when another one is requested.
+/// How long a request waits for a running snapshot to finish.
 const TURN_LIMIT: Duration = Duration::from_secs(600);
 
 /// A written snapshot.
@@ -41,7 +41,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Fixes the present state of the tree.
+    /// Opens a view of the tree's current state.
     fn begin(tree: &mut Tree, done: Option<SyncSender<io::Result<Taken>>>) -> Self {
         let digest = tree.digest();
         let view = tree.begin_view();
@@ -49,18 +49,17 @@ impl Job {
     }
 }
 
-/// What the thread of the snapshots shares with those that request them.
+/// State shared between the snapshot thread and its callers.
 #[derive(Default)]
 struct SnapshotState {
     is_running: AtomicBool,
-    /// How many times a start would replay more than it should, because the snapshot is not
-    /// finished.
+    /// Grows when the running snapshot is overdue, which reduces its throttling.
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is given up.
     is_cancelled: AtomicBool,
 }
 
-/// Requests snapshots. The thread of the snapshots ends when the last one of these is dropped.
+/// A handle for requesting snapshots. The thread exits when the last handle is dropped.
 #[derive(Clone)]
 pub struct SnapshotRequests {
     jobs: SyncSender<Job>,
@@ -76,7 +75,7 @@ pub enum Begun {
 }
 
 impl SnapshotRequests {
-    /// Begins a snapshot if none is being written. Nobody waits for it.
+    /// Starts a snapshot in the background, unless one is running.
     pub fn begin(&self, dispatcher: &Dispatcher) -> Begun {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return Begun::Busy;
@@ -91,12 +90,12 @@ impl SnapshotRequests {
         self.state.is_running.load(Ordering::SeqCst)
     }
 
-    /// Lets the snapshot that is being written use more of the machine.
+    /// Reduces the throttling of the running snapshot.
     pub fn hurry(&self) {
         self.state.urgency.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Gives up the snapshot that is being written, and waits for its end.
+    /// Cancels the running snapshot and waits until it has stopped.
     pub fn cancel(&self) {
         self.state.is_cancelled.store(true, Ordering::SeqCst);
         while self.state.is_running.load(Ordering::SeqCst) {
@@ -105,7 +104,7 @@ impl SnapshotRequests {
         self.state.is_cancelled.store(false, Ordering::SeqCst);
     }
 
-    /// Writes a snapshot of the present state and waits for it.
+    /// Writes a snapshot of the current state and waits for it.
     ///
     /// # Errors
     /// The server is not serving, another snapshot takes too long, or the disk has failed.
@@ -137,8 +136,8 @@ impl SnapshotRequests {
         Ok(())
     }
 
-    /// `may_write` is asked when it is this snapshot's turn: [`Self::cancel`] waits for running
-    /// snapshots only, so the tree may have been replaced before.
+    /// `may_write` is checked only now, under the tree lock: [`Self::cancel`] ignores waiting
+    /// requests, so the tree may have been replaced in the meantime.
     fn write(
         &self,
         dispatcher: &Dispatcher,
@@ -166,7 +165,7 @@ impl SnapshotRequests {
     }
 }
 
-/// The thread of the snapshots.
+/// The state of the snapshot thread.
 pub struct Snapshots {
     jobs: Receiver<Job>,
     state: Arc<SnapshotState>,
@@ -200,7 +199,7 @@ impl Snapshots {
                 .as_ref()
                 .map(|_| (zxid, path))
                 .map_err(|error| io::Error::new(error.kind(), error.to_string()));
-            // Nobody may be waiting any more.
+            // The caller may have stopped waiting.
             let _ = done.send(outcome);
         }
         match written {
@@ -213,7 +212,7 @@ impl Snapshots {
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
                 crate::disk::last_committed::record(dispatcher, None);
             }
-            // Java exits here. Nothing is lost, though: the earlier log stays, and the next
+            // ZooKeeper exits here. Nothing is lost, though: the earlier log stays, and the next
             // snapshot is tried.
             Err(error) => {
                 error!(

@@ -1,4 +1,5 @@
-//! Opens the snapshots that are streamed from the running tree to learners.
+//! Provides the snapshot for a SNAP sync. It is streamed to the learner from a view of the live
+//! tree, so the leader does not have to write a snapshot file first.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_ledger::{SharedTree, SnapshotStream, WaitForRoom};
@@ -8,7 +9,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The old versions of znodes that the tree keeps for one learner, before its stream is spilled.
+/// Memory limit for the old znode versions that one stream retains. Beyond it, the stream spills to
+/// disk.
 const MAX_SAVED_BYTES: usize = 64 << 20;
 /// How long to wait for the tree to apply what is committed.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,5 +1,8 @@
-//! The transaction writer: it appends all waiting transactions, syncs once for all of
-//! them and has them committed. No other thread writes the log.
+//! The thread that writes the transaction log, like ZooKeeper's `SyncRequestProcessor`.
+//!
+//! It appends all queued transactions, fsyncs once per batch (group commit), and reports them as
+//! durable. It also triggers snapshots, and performs the disk operations of a role change, such as
+//! truncation, in order with the appends. No other thread writes the log.
 
 mod gate;
 mod pausing;
@@ -32,15 +35,15 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-/// Interval at which a write to a full disk is tried.
+/// Retry interval while the disk is full.
 const TRIAL_INTERVAL: Duration = Duration::from_millis(250);
-/// The room that a full disk must have before writes go on. With less it would soon be full again.
+/// Free space required before writes resume. With less, the disk would soon be full again.
 const LEAST_ROOM_BYTES: u64 = 1 << 20;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
-/// The core of a standalone server is told once in so many transactions what is applied. It
-/// remembers their changes until then, which costs less than a report of each.
+/// A standalone server reports applied transactions to the core only once per this many. Tracking
+/// their changes a little longer is cheaper than reporting each one.
 const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
@@ -53,9 +56,10 @@ struct SnapshotPace {
     txns_due: u64,
     bytes_due: Option<u64>,
     random: u64,
-    /// What lies between the beginning of the last snapshot and `txns`.
+    /// Log volume since the last snapshot started that `txns` no longer counts, because a due
+    /// snapshot was skipped.
     skipped: Backlog,
-    /// What lies between the last two snapshots.
+    /// Log volume between the last two snapshots.
     covered: Backlog,
     rollback: RollbackSnapshot,
 }
@@ -85,14 +89,13 @@ impl SnapshotPace {
     }
 }
 
-/// The transactions behind the snapshot that a start has loaded. They count towards the next
-/// snapshot: otherwise a member that restarts often would never write one, and would replay more
-/// each time.
+/// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
+/// that restarts often would never take one, and would replay more each time.
 #[derive(Clone, Copy, Default)]
 pub struct Replayed {
     pub txns: u64,
     pub bytes: u64,
-    /// The digest of the last transaction is not that of the tree.
+    /// The tree's digest does not match that of the last transaction.
     pub has_diverged: bool,
 }
 
@@ -111,14 +114,14 @@ fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], n
     }
 }
 
-/// What the transaction writer works with.
+/// The state of the transaction log thread.
 pub struct TransactionWriter {
     pub dispatcher: Arc<Dispatcher>,
     pub ledger: Ledger,
     pub wakeup: Arc<Wakeup>,
     pub recorder: Recorder,
     pub snapshots: SnapshotRequests,
-    /// To [`prepare_space`].
+    /// Sends preallocation jobs to [`prepare_space`].
     pub zeros: SyncSender<ZeroAhead>,
     pub seed: u64,
     pub replayed: Replayed,
@@ -163,7 +166,8 @@ impl TransactionWriter {
                 }
             }
             self.write(&mut entries, &mut pace);
-            // Once for the whole batch: until then the leader may not be read if this is much.
+            // Released once per batch. While this counter is high, a learner stops reading from its
+            // leader.
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
@@ -183,7 +187,7 @@ impl TransactionWriter {
 
     fn begin_pace(&mut self) -> SnapshotPace {
         let replayed = Backlog::from(self.replayed);
-        // A standalone server has begun a snapshot of them.
+        // A standalone server has already started a snapshot that covers them.
         let (Backlog { txns, bytes }, covered) = match self.dispatcher.links {
             Some(_) => (replayed, Backlog::default()),
             None => (Backlog::default(), replayed),
@@ -205,7 +209,7 @@ impl TransactionWriter {
         pace
     }
 
-    /// Appends these transactions, syncs once for all of them, and reports them as durable.
+    /// Appends these transactions, fsyncs once, and reports them as durable.
     fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotPace) {
         if entries.is_empty() || self.ledger.is_refusing() {
             return entries.clear();
@@ -313,7 +317,7 @@ impl TransactionWriter {
         }
     }
 
-    /// Syncs the log. Returns the last durable zxid, and when it was durable, microseconds.
+    /// Fsyncs the log. Returns the last durable zxid and the completion time in microseconds.
     fn sync(&mut self, begun_us: u64) -> (Zxid, u64) {
         let services = &self.dispatcher.services;
         services.health.sync_begins(begun_us / 1000);
@@ -346,8 +350,8 @@ impl TransactionWriter {
         (synced.through.expect("transactions were appended before"), ended_us)
     }
 
-    /// Stores a configuration. As in Java, a failure does not end the member: the others still have
-    /// the configuration.
+    /// Persists a dynamic configuration. As in ZooKeeper, a failure is not fatal: the other servers
+    /// still have it.
     fn store_config(&mut self, step: &ConfigStep) {
         let Some(files) = &mut self.dynamic_files else { return };
         let stored = match step {
@@ -362,7 +366,7 @@ impl TransactionWriter {
         }
     }
 
-    /// Carries out a step of a change of role. All earlier transactions are durable.
+    /// Executes a step of a change of role. All earlier transactions are durable.
     fn step(&mut self, step: DiskStep) {
         let dispatcher = self.dispatcher.clone();
         let now = dispatcher.services.now();
@@ -406,8 +410,8 @@ impl TransactionWriter {
         }
     }
 
-    /// The ledger claims no epoch for a history that is not on disk, and an election does not wait
-    /// for the periodic check.
+    /// Repairs the data files before a role change. An epoch must not be recorded for transactions
+    /// that are missing from disk, and an election cannot wait for the periodic check.
     fn repair_files(&mut self) {
         if self.ledger.is_staging() {
             return;
@@ -466,7 +470,7 @@ impl TransactionWriter {
         pace.covered = std::mem::take(&mut pace.skipped);
     }
 
-    /// Blocks until the log can write so many bytes, or the server stops.
+    /// Blocks until `bytes` are free for the log, or the server stops.
     fn wait_for_space(&mut self, bytes: u64) -> Space {
         while !self.dispatcher.services.is_stopping() {
             std::thread::sleep(TRIAL_INTERVAL);
@@ -501,8 +505,7 @@ enum Space {
     None,
 }
 
-/// Fills space for the log with zeros, on a thread of its own, until the other end of the channel
-/// has been dropped.
+/// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
 pub fn prepare_space(work: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
@@ -517,7 +520,8 @@ pub fn prepare_space(work: Receiver<ZeroAhead>) {
     }
 }
 
-/// Ends the process. After a failed write or sync nothing may be written or acknowledged any more.
+/// Exits the process. After a failed write or fsync, nothing more may be written or acknowledged
+/// (`first-sync-counts`).
 fn die(reason: &str) -> ! {
     error!(
         "Severe unrecoverable error, from the transaction log: {reason}. Exiting without further \

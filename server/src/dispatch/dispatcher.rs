@@ -1,9 +1,11 @@
-//! The core and the tree behind their locks, and the routes from them to the threads.
+//! Connects the server's threads to its shared state: the `Core`, a state machine that orders
+//! writes, tracks sessions and runs Zab, and the data tree. Neither has a thread of its own;
+//! whichever thread has input takes the lock and does the work.
 //!
-//! [`Dispatcher::handle`] passes inputs to the core and carries out its outputs: transactions go to
-//! the log, packets to the links, replies to the fronts. [`Dispatcher::apply`] applies committed
-//! transactions to the tree. Both work in slices, between which other threads get the locks.
-//! `locks` has the lock order.
+//! [`Dispatcher::handle`] feeds inputs to the core and routes its outputs to the transaction log,
+//! other servers and client I/O threads. [`Dispatcher::apply`] applies committed transactions to
+//! the tree. Both release their lock between bounded slices of work. See `system::locks` for the
+//! lock order.
 
 mod effects;
 
@@ -43,14 +45,14 @@ use std::sync::{
 };
 use std::thread::Thread;
 
-/// A set of reactors is a word with one bit each.
+/// Sets of reactors are stored as `u64` bit masks.
 pub const MOST_REACTORS: usize = 64;
 /// Bytes from the leader that may wait for this learner's disk.
 const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
-/// would delay the next sync of the log for longer than waking the reactors does.
+/// would delay the next log fsync for longer than waking the reactors does.
 const MAX_DIRECT_REPLIES: u32 = 4;
-/// The work of one hold of the core or the tree, in znodes.
+/// Work per acquisition of the core or tree lock, in znodes.
 const SLICE: usize = Slices::USUAL.slice;
 
 pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
@@ -58,34 +60,35 @@ pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 pub struct Dispatcher {
     pub services: Arc<Services>,
     pub reactors: Vec<ReactorHandle>,
-    /// Work for the transaction writer. The credits of the connections bound it.
+    /// The transaction writer's queue, bounded by the per-connection limits on outstanding
+    /// requests.
     pub log: Arc<Queue<LogWork>>,
-    /// The links of a member of an ensemble.
+    /// The connections to other servers; `None` when standalone.
     pub links: Option<Arc<Links>>,
     /// Bytes of transactions that a member's log has not written yet.
     pub unwritten_bytes: AtomicUsize,
     /// Whether a member serves as an observer. A reconfiguration may have changed the role that it
     /// was started with.
     pub is_observing: AtomicBool,
-    /// Has the committed zxid recorded at once; `None` when the server stops.
+    /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
     pub hearing: Hearing,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
     /// Threads that wait to change the tree.
     waiting_writers: AtomicUsize,
-    /// Commits in order: pushed under the core, taken under the tree.
+    /// Committed transactions in order. Pushed under the core lock, removed under the tree lock.
     commits: Mutex<Unapplied>,
     /// Threads that wait for the core or the tree.
     waiters: Waiters,
     /// See [`Dispatcher::tick_on_this_thread`].
     ticker: OnceLock<Thread>,
-    /// Those of the reactors.
+    /// The shared part of each reactor's front.
     fronts: Vec<Arc<FrontShared>>,
-    /// When the first of a member's commits was ready; 0 without any.
+    /// When the oldest unapplied commit became ready; 0 if there is none.
     committed_ms: AtomicU64,
     pub acks: AckClock,
-    /// Locked under the tree's write lock, so it is always free.
+    /// Never contended, because it is only locked under the tree's write lock.
     application: Mutex<ApplyRecorder>,
 }
 
@@ -93,12 +96,12 @@ pub struct Dispatcher {
 #[derive(Default)]
 struct Unapplied {
     commits: Commits,
-    /// A thread other than a reactor has added some, and applies until none is left. A reactor
-    /// leaves its few answers to that thread, since it would have to apply all before them.
+    /// Set while a non-reactor thread is draining the queue. A reactor then leaves its few entries
+    /// to that thread, because it would otherwise have to apply everything ahead of them.
     is_claimed: bool,
 }
 
-/// The core with what records its work.
+/// The core and its metrics recorder, which share one lock.
 pub struct RecordedCore {
     core: Core,
     preparation: PreparationRecorder,
@@ -118,8 +121,8 @@ impl DerefMut for RecordedCore {
     }
 }
 
-/// The tree as a turn of a reactor reads it. All reactors write to the cache line of its lock, so a
-/// turn takes it only once, unless a writer waits.
+/// A lazily acquired read lock on the tree for one reactor turn. All reactors contend for the
+/// lock's cache line, so a turn locks only once unless a writer is waiting.
 pub struct TreeOfTurn<'a> {
     dispatcher: &'a Dispatcher,
     guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
@@ -130,7 +133,8 @@ impl<'a> TreeOfTurn<'a> {
         Self { dispatcher, guard: None }
     }
 
-    /// Returns the tree, and calls `locked` first if it has to be locked: it may have changed.
+    /// Returns the tree. Calls `locked` first if the lock had to be acquired, since the tree may
+    /// have changed.
     pub fn get(&mut self, locked: impl FnOnce(&Tree)) -> &Tree {
         let dispatcher = self.dispatcher;
         self.guard.get_or_insert_with(|| {
@@ -209,7 +213,8 @@ impl Dispatcher {
         unpoisoned(self.waiters.wait(|| self.core.lock()))
     }
 
-    /// Returns the core, and when it was free: `now`, unless it has to be waited for.
+    /// Locks the core. Also returns the time of acquisition, which is `now` if there was no
+    /// contention.
     #[track_caller]
     fn core_since(&self, now: Now) -> (CoreGuard<'_>, u64) {
         assert_without_tree();
@@ -236,7 +241,8 @@ impl Dispatcher {
         TreeGuard::new(tree)
     }
 
-    /// Returns the tree to be changed, and when it was free: `now`, unless it has to be waited for.
+    /// Write-locks the tree. Also returns the time of acquisition, which is `now` if there was no
+    /// contention.
     #[track_caller]
     fn tree_for_writing_since(&self, now: Now) -> (TreeGuard<RwLockWriteGuard<'_, Tree>>, Now) {
         assert_without_tree();
@@ -246,20 +252,20 @@ impl Dispatcher {
         }
     }
 
-    /// Lets the threads go first that wait for the core or the tree. Call this between two slices
-    /// of work, without a lock.
+    /// Yields to threads that are waiting for the core or the tree. Call it between slices of work,
+    /// with no lock held.
     pub fn let_others_in(&self) {
         assert_without_tree();
         self.waiters.let_in();
     }
 
-    /// Makes this thread the one that is unparked when the core has work left, which it has to do
-    /// by [`Input::Tick`].
+    /// Registers the current thread to be unparked when the core has deferred work. It must then
+    /// send [`Input::Tick`].
     pub fn tick_on_this_thread(&self) {
         let _ = self.ticker.set(std::thread::current());
     }
 
-    /// Frees the room that a burst of writes has left in the core and in the queue of commits.
+    /// Releases the spare capacity that a burst of writes has left in the queues.
     pub fn shrink_queues(&self) {
         self.core().shrink(&self.tree());
         self.lock_commits().commits.shrink();
@@ -273,12 +279,12 @@ impl Dispatcher {
         self.links.as_ref().expect("only the core of a member has outputs for links")
     }
 
-    /// Whether this server orders writes: it stands alone or leads.
+    /// Whether this server orders writes, as a leader or a standalone server.
     pub fn leads(&self) -> bool {
         self.core().peer().role() == Role::Leading
     }
 
-    /// Passes inputs to the core and carries out its outputs, a slice at a time. `now` is when the
+    /// Passes inputs to the core and executes its outputs, a slice at a time. `now` is when the
     /// inputs were read.
     pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs = inputs.into_iter();
@@ -338,9 +344,9 @@ impl Dispatcher {
                 requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
                 count += 1;
                 core.handle(read, &tree, input);
-                // The inputs of a reactor stay together. Its turn bounds their number, and the core
-                // puts heavy ones aside after one slice. A sync of the log in between would begin
-                // another slice, and the turn could go on for all of them.
+                // A reactor's batch is never split. Its turn bounds the size, and the core defers
+                // large writes after one slice. An fsync completing in between would start a new
+                // slice, so the reactor could end up processing all of them.
                 if !after.is_reactor && core.work() + count >= end {
                     has_more = true;
                     break;
@@ -392,7 +398,7 @@ impl Dispatcher {
         }
     }
 
-    /// Returns whether this thread has to go on.
+    /// Applies one slice of commits. Returns whether the caller must continue.
     fn apply_slice(&self, now: Now, is_reactor: bool) -> bool {
         let services = &*self.services;
         let (mut tree, now) = self.tree_for_writing_since(now);
@@ -486,8 +492,8 @@ impl Dispatcher {
         }
     }
 
-    /// Takes back all queued transactions from this zxid on, for which the log has no room. The
-    /// core's lock keeps out new ones meanwhile.
+    /// Withdraws all queued transactions from this zxid on, because they cannot be logged. The core
+    /// lock keeps new ones out meanwhile.
     pub fn refuse_log(&self, from: Zxid) {
         let now = self.services.now();
         {
@@ -510,8 +516,8 @@ impl Dispatcher {
         }
     }
 
-    /// Adopts what the core serves from now on. Returns what the fronts serve: a leader may leave
-    /// its clients to the others.
+    /// Publishes the core's new service level. Returns the level for clients, which is none on a
+    /// leader with `leaderServes=no`.
     pub fn change_service(&self, service: Service, role: Role, now_ms: u64) -> Service {
         if matches!(service, Service::Full | Service::ReadOnly) {
             self.services.begin_service(now_ms);
@@ -544,7 +550,7 @@ impl Dispatcher {
         if leaves_clients { Service::None } else { service }
     }
 
-    /// Adds to a tree from files what the configuration says.
+    /// Fills in `/zookeeper/config` in a freshly loaded tree.
     pub fn prepare_tree(&self, tree: &mut Tree) {
         let members = self.links.is_some().then(|| {
             let core = self.core();
@@ -555,7 +561,7 @@ impl Dispatcher {
         self.count_config_node();
     }
 
-    /// Counts a write of the configuration node, as Java does when a member sets it.
+    /// Counts a write of the configuration node, as ZooKeeper does when a member sets it.
     fn count_config_node(&self) {
         if self.links.is_some() {
             let bytes = path::CONFIG.len() + self.core().peer().config().to_text().len();
@@ -590,7 +596,7 @@ impl Host for Dispatcher {
     }
 
     fn next_timer_ms(&self) -> Option<u64> {
-        // The thread of the peers asks once in each round, before it polls.
+        // The `QuorumPeer` thread calls this once per iteration, before it polls.
         self.hearing.peers_begin_round(clock::now_ms());
         self.core().next_timer_ms()
     }
@@ -603,7 +609,8 @@ impl Host for Dispatcher {
         self.handle(now, inputs.drain(..));
     }
 
-    /// Requests from learners need no such bound: the credits of their clients limit them.
+    /// Requests from learners need no such back-pressure: each client's outstanding requests are
+    /// limited.
     fn is_log_behind(&self) -> bool {
         self.unwritten_bytes.load(Ordering::Relaxed) > LONGEST_UNWRITTEN_BYTES
     }
@@ -616,8 +623,8 @@ impl Host for Dispatcher {
     }
 }
 
-/// Adds the members to a tree from files. Without reconfigurations, `/zookeeper/config` shows what
-/// this server's own file says.
+/// Fills in `/zookeeper/config` in a freshly loaded tree. Without `reconfigEnabled`, it shows this
+/// server's own configuration file.
 pub fn prepare_tree(
     members: Option<(Sid, &Config)>,
     reconfig_enabled: bool,

@@ -1,5 +1,6 @@
-//! Metrics that only members of an ensemble have: Java's commit processor, the way of a proposal,
-//! and its acknowledgements.
+//! Records ZooKeeper's ensemble-only metrics: proposal latency, ACK latency per voter, and the
+//! `CommitProcessor` metrics. Oxkeeper has no such processor, so those are derived from each batch
+//! of applied transactions.
 
 use crate::dispatch::log_work::LogEntry;
 use crate::system::locks::unpoisoned;
@@ -13,12 +14,13 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Returns when the leader has made a transaction, ms since 1970.
+/// Returns the leader's timestamp of a transaction, in Unix milliseconds.
 fn made_ms(payload: &[u8]) -> Option<i64> {
     TxnHeader::read(&mut Reader::new(payload)).ok().map(|header| header.time)
 }
 
-/// Adds a latency between two clocks. As in Java, one that is negative is no latency.
+/// Records a latency measured across two servers' clocks. As in ZooKeeper, negative values are
+/// dropped.
 fn observe_latency(recorder: &Recorder, summary: Summary, latency_ms: i64) {
     if latency_ms >= 0 {
         recorder.observe(summary, latency_ms);
@@ -30,7 +32,7 @@ pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: b
     for entry in entries {
         let Some(made_ms) = made_ms(&entry.payload) else { continue };
         if is_learner {
-            // Each clock cuts its milliseconds off, so the difference may be one too low.
+            // Both clocks truncate to milliseconds, so the difference may be one too low.
             let waited_ms = (now.mono_ms.saturating_sub(entry.queued.mono_ms) as i64 - 1).max(0);
             observe_latency(recorder, Summary::ProposalLatency, now.wall_ms - waited_ms - made_ms);
         }
@@ -38,7 +40,8 @@ pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: b
     }
 }
 
-/// A batch of commits that is applied in one go. Java's commit processor takes them one by one.
+/// A batch of commits that is applied in one go. ZooKeeper's commit processor takes them one by
+/// one.
 pub struct CommitRound {
     begun_ms: u64,
     txns: u64,
@@ -49,8 +52,8 @@ pub struct CommitRound {
 }
 
 impl CommitRound {
-    /// Records what waited. `since_ms` is when the first of the commits was ready. As in Java, a
-    /// leader counts all writes as its own.
+    /// Records the queueing metrics of a batch whose first commit was ready at `since_ms`. As in
+    /// ZooKeeper, a leader counts all writes as local.
     pub fn begin(
         recorder: &Recorder,
         commits: &[Commit],
@@ -108,17 +111,17 @@ impl CommitRound {
     }
 }
 
-/// Bound on timed proposals, and the time for which their acknowledgements count.
+/// Limit on timed proposals, and the time for which their acknowledgements count.
 const MOST_TIMED: usize = 8;
 const LONGEST_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
 /// `leader.ackLoggingFrequency`.
 pub struct AckClock {
-    /// 0: none.
+    /// The sampling interval; 0 disables sampling.
     one_of: i64,
     timed: Mutex<VecDeque<Timed>>,
-    /// Their number, to be read without the lock.
+    /// The length of `timed`, readable without the lock.
     count: AtomicUsize,
 }
 
@@ -133,7 +136,7 @@ impl AckClock {
         Self { one_of: one_of.max(0), timed: Mutex::default(), count: AtomicUsize::new(0) }
     }
 
-    /// Notes a proposal.
+    /// Records a proposal.
     pub fn proposed(&self, zxid: Zxid, payload: &[u8]) {
         if self.one_of == 0 || zxid.0 % self.one_of != 0 {
             return;

@@ -1,5 +1,6 @@
-//! Planned departures: before a server stops, its clients are sent away, and a follower takes over
-//! from a leader. An operator may also move the leader.
+//! Starts leadership transfers: on an operator's request, for a reload, or during a graceful
+//! shutdown. A server that shuts down first drains its clients and then, if it is the leader, lets
+//! a follower take over without an election.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -9,23 +10,23 @@ use oxkeeper_zab::{Departure, Role};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long clients have for the answers to their last requests.
+/// How long a shutdown waits for outstanding client requests.
 const CLIENTS_LIMIT: Duration = Duration::from_millis(500);
-/// The core gives up earlier, unless its lock is held for long.
+/// Timeout for the transfer. The core normally gives up earlier, unless its lock is contended.
 const LEADER_LIMIT: Duration = Duration::from_secs(7);
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// What an operator wants of a member.
+/// The role requested for this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// It is to lead.
+    /// Become the leader.
     Lead,
-    /// Another one is to lead.
+    /// Give up the leadership.
     Follow,
 }
 
-/// Asks the leader to hand over if that is what the wish needs. Returns false if it cannot, as
-/// among members on Java's server.
+/// Requests a leadership transfer unless this server already has that role. Returns false if none
+/// is possible, for example because the other servers run ZooKeeper.
 pub fn ask(dispatcher: &Dispatcher, wish: Wish) -> bool {
     let to = {
         let core = dispatcher.core();
@@ -56,8 +57,7 @@ pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
     }
 }
 
-/// Sends the clients of this server away, and then lets a follower take over if this server leads
-/// an ensemble.
+/// Drains the client connections, then transfers the leadership if this server has it.
 pub fn before_stop(dispatcher: &Dispatcher) {
     set_stopping(dispatcher, true);
     dispatcher.services.leave();

@@ -1,4 +1,6 @@
-//! What the threads note for the server's health while they work. `operator::health` reads it.
+//! Collects the raw observations behind the health checks: leader changes, contact with other
+//! servers, slow fsyncs, a full disk and clock skew. Threads record them cheaply as they work, and
+//! `operator::health` evaluates them.
 
 mod limits;
 mod progress;
@@ -19,21 +21,21 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 pub use limits::{LimitNotes, Resources};
 
-/// Bound on remembered terms.
+/// Number of recent leader changes to remember.
 const MOST_TERMS: usize = 16;
-/// Slow syncs within this time belong together.
+/// Slow fsyncs at most this far apart count as one episode.
 const SYNCS_APART_MS: u64 = 60_000;
-/// The least jump of the clock that counts. NTP moves it by less.
+/// Smallest wall clock jump to report. NTP adjustments are smaller.
 const LEAST_JUMP_MS: i64 = 5_000;
-/// The shortest way of a transaction is that of one to two such periods.
+/// Clock skew is estimated from the minimum propagation delay over one to two of these periods.
 const WAY_PERIOD_MS: u64 = 60_000;
-/// Transactions may have been held up if the leader was not heard, or nothing was committed, for
-/// this long. It is well below the way that counts as a wrong clock.
+/// After this long without a packet from the leader or a commit, delayed transactions are expected.
+/// It is well below the threshold for reporting clock skew.
 const HOLD_UP_MS: u64 = 5_000;
-/// The transactions that were held up have arrived within this time.
+/// Time for such delayed transactions to arrive.
 const BACKLOG_MS: u64 = 3_000;
 
-/// What the threads note, apart from the state of the core.
+/// The health observations that the core does not track itself.
 pub struct HealthNotes {
     pub started_ms: u64,
     pub awake: Awake,
@@ -45,17 +47,17 @@ pub struct HealthNotes {
     backlog_until_ms: AtomicU64,
     service: Mutex<ServiceLog>,
     contacts: Mutex<BTreeMap<Sid, Contact>>,
-    /// When the server that this one learns from was heard last; 0 for never.
+    /// When the leader or observer master last sent a packet; 0 if never.
     leader_heard_ms: AtomicU64,
-    /// 0: the disk has room.
+    /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
     file_damage: Mutex<Option<FileDamage>>,
-    /// 0: no sync is being carried out.
+    /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
     clock: Mutex<ClockLog>,
     past: Mutex<Past>,
-    /// The members at the last look, with real hosts in place of wildcards.
+    /// The configuration at the last check, with wildcard addresses replaced by known hosts.
     reached: Mutex<Option<Config>>,
 }
 
@@ -67,13 +69,14 @@ struct ServiceLog {
     terms_ms: Vec<u64>,
 }
 
-/// The shortest ways of transactions from the leader's clock to ours.
+/// Tracks wall clock jumps, and estimates the skew from the leader's clock as the minimum
+/// propagation delay of transactions.
 #[derive(Default)]
 struct ClockLog {
-    /// Wall clock less monotonic clock.
+    /// Wall clock minus monotonic clock.
     difference_ms: Option<i64>,
     jump: Option<(i64, u64)>,
-    /// When the present period began, its shortest way, and that of the period before.
+    /// The start of the current period, followed by its minimum delay and that of the previous one.
     period_ms: u64,
     present_ms: Option<i64>,
     before_ms: Option<i64>,
@@ -127,7 +130,8 @@ impl HealthNotes {
         }
     }
 
-    /// Returns since when the server has served or not served, and when its last terms began.
+    /// Returns when the server last started or stopped serving, and the times of recent leader
+    /// changes.
     pub fn service(&self) -> (u64, Vec<u64>) {
         let service = unpoisoned(self.service.lock());
         (service.since_ms, service.terms_ms.clone())
@@ -154,7 +158,7 @@ impl HealthNotes {
         unpoisoned(self.clock.lock()).facts(now)
     }
 
-    /// Judges these facts. Findings remember since when they have lasted.
+    /// Runs the health checks on these facts, tracking how long each has been failing.
     pub fn assess(&self, facts: &Facts) -> Health {
         assess(facts, &mut unpoisoned(self.past.lock()))
     }
@@ -168,7 +172,7 @@ impl HealthNotes {
         reached.insert(now).clone()
     }
 
-    /// Notes that the server serves from now on, or no longer. Returns how long it had not served
+    /// Records that the server serves from now on, or no longer. Returns how long it had not served
     /// before.
     pub fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
         let mut service = unpoisoned(self.service.lock());
@@ -180,7 +184,7 @@ impl HealthNotes {
         is_serving.then_some(lasted_ms)
     }
 
-    /// Notes that a member begins or ceases to serve. Call it before the status changes.
+    /// Records that a member begins or ceases to serve. Call it before the status changes.
     ///
     /// What is in its log at that moment was made before it joined, perhaps long before, and is
     /// applied only now. Such transactions say nothing about clocks or latencies.
@@ -194,8 +198,8 @@ impl HealthNotes {
         }
     }
 
-    /// Counts a leader that has replaced a failed one. A return to the same leader and a planned
-    /// hand-over are no sign that leaders do not last.
+    /// Counts a leader change. Rejoining the same leader and a planned transfer do not indicate
+    /// instability, so they are ignored.
     fn leader_found(&self, epoch: i64, cause: ElectionCause, now_ms: u64) {
         let mut service = unpoisoned(self.service.lock());
         let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
@@ -212,7 +216,7 @@ impl HealthNotes {
         Zxid(self.replayed_through.load(Ordering::Relaxed))
     }
 
-    /// Looks whether writes advance. Returns since when one has waited while none was committed.
+    /// Samples write progress. Returns since when a write has been pending without any commit.
     pub fn watch_writes(&self, core: &Core, now_ms: u64) -> Option<u64> {
         let peer = core.peer();
         let since_ms = unpoisoned(self.commits.lock()).look(
@@ -231,7 +235,7 @@ impl HealthNotes {
         self.backlog_until_ms.fetch_max(now_ms + BACKLOG_MS, Ordering::Relaxed);
     }
 
-    /// Notes what the inputs of a member tell about other members.
+    /// Records what the inputs of a member tell about other members.
     pub fn hear(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
@@ -264,20 +268,20 @@ impl HealthNotes {
         }
     }
 
-    /// Notes that the disk has no room for the log, or has room again.
+    /// Records that the disk has no room for the log, or has room again.
     pub fn disk_is_full(&self, is_full: bool, now_ms: u64) {
         self.disk_full_since_ms.store(if is_full { now_ms } else { 0 }, Ordering::Relaxed);
     }
 
-    /// Notes that a sync of the log begins.
+    /// Records the start of an fsync.
     pub fn sync_begins(&self, now_ms: u64) {
         self.sync_began_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// Notes that the sync has ended; `slow_ms` is its duration if it was slow.
+    /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
     pub fn sync_ended(&self, now_ms: u64, slow_ms: Option<u64>) {
         self.sync_began_ms.store(0, Ordering::Relaxed);
-        // A sync is not slow because the whole process was paused in the middle of it.
+        // Ignore an fsync that only seems slow because the process was paused.
         let was_awake = |slow_ms: &u64| self.awake.since_ms(now_ms) + slow_ms <= now_ms;
         let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
         let mut syncs = unpoisoned(self.syncs.lock());
@@ -288,8 +292,8 @@ impl HealthNotes {
             (syncs.slow + 1, now_ms, syncs.longest_ms.max(slow_ms));
     }
 
-    /// Notes how long a transaction has taken from the leader's clock to ours, the shortest of a
-    /// batch. A delay makes the way longer, so one from the future is a sample at any time.
+    /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
+    /// backlog only increases it, so small and negative values are always valid samples.
     pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
         if way_ms > HOLD_UP_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
@@ -323,7 +327,7 @@ impl ClockLog {
             .map_or(0, |before_ms| difference_ms - before_ms);
         if jump_ms.abs() >= LEAST_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
-            // Ways that were measured with the old clock.
+            // These delays were measured before the jump.
             self.forget_ways();
         }
         ClockFacts {

@@ -1,23 +1,22 @@
-//! Up to which time the server has heard everybody. A session may expire only for silence before
-//! that time.
+//! Keeps sessions from expiring while their pings are still unprocessed inside this server.
 //!
-//! A ping can lie in a socket while its reactor is in a long turn, or in the reactor while that
-//! waits for the core. A learner's report can lie unread in the same way. The thread that expires
-//! sessions knows nothing of either. So each thread that reads sockets notes when it had begun a
-//! round, once all of that round's inputs have reached the core.
+//! A client's ping, or a learner's list of active sessions, can sit in a socket or a buffer while
+//! the thread that reads it is busy. Each such thread therefore publishes a watermark: the start
+//! time of its last loop iteration whose input has fully reached the core. A session expires only
+//! if its deadline is before the lowest watermark.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A thread that has not finished a round for so long holds up expiries no longer. Its clients have
-/// given it up, and `/livez` fails. Others' locks must not stay for ever with dead holders.
+/// Limit on how long a stalled thread delays session expiry. By then its clients have given up and
+/// `/livez` fails, and the locks of dead sessions must eventually be released.
 const LONGEST_DELAY_MS: u64 = 30_000;
 
 /// A poll returns its oldest events first, so this many full batches reach all that were ready when
 /// the first was taken, with up to 65,000 busy connections in one reactor.
 const FULL_TURNS: u64 = 64;
 
-/// The times of one thread, which alone writes them. Aligned so that two threads share no cache
-/// line, which x86 fetches in pairs.
+/// The watermark of one thread, which is its only writer. Aligned to avoid false sharing; x86
+/// fetches cache lines in pairs.
 #[repr(align(128))]
 struct Heard {
     through_ms: AtomicU64,
@@ -51,8 +50,8 @@ impl Hearing {
         }
     }
 
-    /// Notes that a reactor has finished the turn that began at this time. `is_full`: its poll may
-    /// have had more events than the turn took.
+    /// Records that a reactor has finished the turn that began at this time. `is_full`: its poll
+    /// may have had more events than the turn took.
     #[inline]
     pub fn reactor_has_heard(&self, reactor: usize, began_ms: u64, is_full: bool) {
         let heard = &self.reactors[reactor];
@@ -63,13 +62,13 @@ impl Hearing {
         }
     }
 
-    /// Notes that the thread of the peers has finished a round, and begins the next one.
+    /// Records that the `QuorumPeer` thread has finished an iteration and starts the next.
     pub fn peers_begin_round(&self, now_ms: u64) {
         self.peers.iter().for_each(|peers| peers.next_round(now_ms));
     }
 
-    /// Returns the time through which all was heard. A thread that sleeps finishes no round, so it
-    /// has to be woken for this to advance.
+    /// Returns the lowest watermark. A sleeping thread's watermark does not advance until it is
+    /// woken.
     pub fn through_ms(&self, now_ms: u64) -> u64 {
         let times =
             self.reactors.iter().chain(&self.peers).map(|at| at.through_ms.load(Ordering::Acquire));

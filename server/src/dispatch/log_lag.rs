@@ -1,5 +1,6 @@
-//! Bounds the memory of a leader whose log is behind. Its followers can commit without it, so
-//! nothing else limits the transactions that wait for its disk.
+//! Makes a leader step down when its own transaction log falls too far behind. The followers can
+//! form a quorum without the leader's ACK, so its queue of unwritten transactions could otherwise
+//! grow until memory runs out.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use log::warn;

@@ -1,4 +1,5 @@
-//! What the core hands to the transaction writer.
+//! The items in the transaction log writer's queue, and the controls that reloads and file repairs
+//! use to pause the writer or roll its log.
 
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
@@ -11,9 +12,9 @@ use std::sync::mpsc::{Receiver, Sender};
 /// Work for the transaction writer, which keeps its order.
 pub enum LogWork {
     Append(LogEntry),
-    /// A step of a change of role.
+    /// A disk operation for a role change, such as saving an epoch or truncating the log.
     Step(DiskStep),
-    /// Stores a configuration before the transactions behind it are durable.
+    /// Persists a configuration before any later transaction becomes durable.
     Config(ConfigStep),
     /// Makes the writer wait, for a reload.
     Pause(Box<Pause>),
@@ -56,10 +57,10 @@ impl LogGate {
     }
 }
 
-/// The writer's ends of its channels with a reload.
+/// The writer's side of the channels that control a pause.
 pub struct Pause {
     pub paused: Sender<Backlog>,
-    /// A message has the log closed. The writer goes on when the sender is dropped.
+    /// A message tells the writer to close the log. Dropping the sender resumes it.
     pub orders: Receiver<()>,
     /// Whether the log has been closed.
     pub closed: Sender<bool>,

@@ -1,8 +1,8 @@
-//! The core and the tree behind their locks, and the routes from them to the threads.
+//! The state that all server threads share, and the routing of work between them.
 //!
-//! [`dispatcher::Dispatcher`] is what all threads share. It reaches the transaction writer through
-//! a queue ([`log_work`]) and the reactors through their handles ([`reactor_handle`]), so it knows
-//! neither of them.
+//! [`dispatcher::Dispatcher`] owns the replication state machine (the core) and the data tree. It
+//! reaches the transaction log writer through a queue ([`log_work`]) and the client I/O threads
+//! through handles ([`reactor_handle`]), so it depends on neither module.
 
 pub mod dispatcher;
 pub mod ensemble_metrics;

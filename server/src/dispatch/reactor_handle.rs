@@ -1,4 +1,5 @@
-//! A reactor as other threads see it.
+//! The handle through which other threads reach a reactor (a client I/O thread): to deliver replies
+//! and watch events, inspect its connections, or check that it is not stalled.
 
 use crate::dispatch::services::Services;
 use crate::system::clock;
@@ -17,7 +18,7 @@ use std::{io, thread};
 
 /// The token of a reactor's waker.
 pub const WAKE: Token = Token(usize::MAX);
-/// Interval between two looks at a turn whose end another thread waits for.
+/// Polling interval while waiting for a turn to finish.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What other threads may ask of a running reactor. Neither call waits for the reactor.
@@ -26,7 +27,7 @@ pub trait RunningReactor: Send + Sync {
     /// be woken for them.
     fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
 
-    /// Has the port for clients moved. Returns false if the reactor has too much to do.
+    /// Requests a rebind of the client port. Returns false if the reactor's queue is full.
     fn move_port(&self, address: SocketAddr) -> bool;
 }
 
@@ -47,7 +48,7 @@ pub struct ReactorHandle {
 
 impl ReactorHandle {
     /// # Errors
-    /// The poll takes no waker.
+    /// The waker cannot be registered with the poll.
     pub fn new(
         index: usize,
         poll: &Poll,
@@ -94,8 +95,8 @@ impl ReactorHandle {
         !unpoisoned(self.shared.inbox.lock()).is_empty()
     }
 
-    /// Has new items of the inbox handled: on this thread if they are at most `max_replies` replies
-    /// and the reactor sleeps, else by waking it.
+    /// Gets new inbox items processed. If the reactor is asleep and they are at most `max_replies`
+    /// replies, this thread sends them; otherwise the reactor does.
     pub fn serve_or_wake(&self, now: Now, max_replies: usize) {
         let stand_in = |reactor: Arc<dyn RunningReactor>| reactor.stand_in(now, self, max_replies);
         if self.wakeup.is_asleep() && (max_replies == 0 || !self.reactor().is_some_and(stand_in)) {
@@ -108,19 +109,19 @@ impl ReactorHandle {
         self.reactor().is_none_or(|reactor| reactor.move_port(address))
     }
 
-    /// Notes when the present turn began, or with `None` that it has ended.
+    /// Records when the current turn began, or with `None` that it has ended.
     pub fn note_turn(&self, began_ms: Option<u64>) {
         self.turn_began_ms.store(began_ms.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Returns when the present turn began, or `None` while the reactor waits for events. Takes no
+    /// Returns when the current turn began, or `None` while the reactor waits for events. Takes no
     /// lock.
     pub fn turn_began_ms(&self) -> Option<u64> {
         Some(self.turn_began_ms.load(Ordering::Relaxed)).filter(|began_ms| *began_ms > 0)
     }
 
-    /// Returns when the present turn has ended. Waiting for the reactor's lock would not do, since
-    /// a busy reactor takes it again at once.
+    /// Blocks until the current turn has finished. Taking the reactor's lock instead could starve,
+    /// because a busy reactor relocks immediately.
     pub fn wait_for_end_of_turn(&self) {
         let began_ms = self.turn_began_ms();
         while began_ms.is_some() && self.turn_began_ms() == began_ms {

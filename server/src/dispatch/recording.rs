@@ -1,4 +1,6 @@
-//! Metrics of writes: while the core prepares them, and while they are applied to the tree.
+//! Records ZooKeeper's write path metrics, once per batch: when requests are turned into
+//! transactions (the `PrepRequestProcessor` metrics), and when those are applied to the tree. Also
+//! records election counters and logs exceeded quotas.
 
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::services::Services;
@@ -11,7 +13,7 @@ use oxkeeper_replica::core::{Core, CoreCounts};
 use oxkeeper_replica::meter::{Meter, NamespaceLog, PathLog, PathUse, STAT_BYTES, namespace};
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
-/// Fewer inputs are handled in less time than the clocks show.
+/// Smaller batches finish within the clock's resolution, so they are not timed.
 pub const TIMED_INPUTS: u64 = 16;
 
 /// Interval between warnings about one quota that stays exceeded.
@@ -33,11 +35,11 @@ pub struct PreparationRecorder {
     before: OwnCounts,
     peer_before: PeerCounts,
     quota_warning: Option<QuotaWarning>,
-    /// Work for the log. Empty between two batches, and kept for its memory.
+    /// A reusable buffer for the log writer's work; empty between batches.
     pub log_work: Vec<LogWork>,
 }
 
-/// The counters of a core without those of its peer, which a server alone does not need.
+/// The core's counters, without the Zab counters that a standalone server does not need.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct OwnCounts {
     prepared: u64,
@@ -63,7 +65,7 @@ struct QuotaWarning {
 }
 
 impl PreparationRecorder {
-    /// The core of a member has begun to elect already. That counts with its first batch.
+    /// Starts from zero, so that the first batch counts the election that is already running.
     pub fn new(recorder: Recorder) -> Self {
         Self {
             recorder,
@@ -178,8 +180,8 @@ pub fn being_synchronised(peer: &Peer) -> i64 {
     peer.learners().iter().filter(|learner| !learner.is_synced).count() as i64
 }
 
-/// Records what the core did among its peers. If several elections, or synchronisations, have ended
-/// in one batch, the duration of the last one counts for all.
+/// Records the Zab metrics. If several elections or syncs finished in one batch, all get the
+/// duration of the last.
 fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
     recorder.add(Counter::ProposalCount, after.proposals - before.proposals);
     recorder.add(Counter::CommitCount, after.commits - before.commits);
@@ -212,7 +214,7 @@ pub struct ApplyRecorder {
     pub recorder: Recorder,
     pub paths: PathLog,
     pub written: NamespaceLog,
-    /// The commits that are applied. Empty between two batches, and kept for its memory.
+    /// A reusable buffer for the commits being applied; empty between batches.
     pub commits: Vec<Commit>,
 }
 
@@ -233,15 +235,15 @@ pub struct ApplyMeter<'a> {
     pub paths: &'a mut PathLog,
     /// Bytes of the writes.
     pub written: &'a mut NamespaceLog,
-    /// The last time from the leader's clock to here, and how many transactions in a row had it.
+    /// The latest propagation delay, and how many consecutive transactions had it.
     pub ways: (i64, u64),
-    /// Since 1970.
+    /// Unix time.
     pub now_ms: i64,
     /// The transactions up to here are replayed history, whose age is no latency.
     pub replayed_through: Zxid,
-    /// What the time from the leader's clock to here is called on a member.
+    /// The role-specific metric that also records the propagation delay.
     pub latency: Option<Summary>,
-    /// The shortest such time, also if it is negative.
+    /// The minimum propagation delay, which clock skew can make negative.
     pub shortest_way_ms: Option<i64>,
     /// Deleted ephemeral nodes, if there is an audit log.
     pub deleted_ephemerals: Option<Vec<(SessionId, String)>>,

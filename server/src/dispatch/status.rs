@@ -1,4 +1,5 @@
-//! What the server does for clients at the moment: one value, which all threads read.
+//! The server's serving status (joining, serving, leading or stopping), stored in an atomic so that
+//! any thread can read it without a lock.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 

@@ -1,4 +1,5 @@
-//! Binds the ports for clients.
+//! Binds `clientPort` and `secureClientPort` at startup, or reuses the sockets inherited from a
+//! reload. Bind errors name the option to change.
 
 use crate::clients::client_port::limits_of;
 use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
@@ -9,12 +10,12 @@ use oxkeeper_net::{ConnectionLimits, Listener};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The ports for clients.
+/// The client ports.
 pub struct Listeners {
     pub plain: Option<Listener>,
-    /// Takes TLS alone.
+    /// The TLS-only port.
     pub secure: Option<Listener>,
-    /// Those of the plain port.
+    /// The connection limits of the plaintext port.
     pub limits: Arc<ConnectionLimits>,
 }
 
@@ -62,7 +63,7 @@ pub fn port_of(listener: Option<&Listener>) -> Option<u16> {
     listener.and_then(|listener| listener.local_address().ok()).map(|address| address.port())
 }
 
-/// Binds a port for clients. `option` has its number.
+/// Binds the client port that `option` configures.
 fn bind(
     config: &ServerConfig,
     sockets: &mut Sockets,

@@ -1,6 +1,7 @@
-//! The thread for work that is due at certain times: it expires sessions, prepares the heavy writes
-//! that wait for their turn, deletes empty containers and TTL nodes, returns freed memory, purges
-//! old files, and looks at the server's health. Each round does one slice of each.
+//! The periodic maintenance thread (`SessionTracker`). It expires sessions, resumes large writes
+//! that were deferred, deletes empty containers and expired TTL znodes, releases free memory,
+//! schedules autopurge and runs the health checks. Each iteration does a bounded amount of each
+//! job, so that none delays session expiry.
 
 use crate::disk::purge::purge;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -17,11 +18,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The longest sleep, and so the precision of everything here.
+/// The maximum sleep, which is the resolution of all timers here.
 const LONGEST_SLEEP_MS: u64 = 50;
-/// Containers and TTL nodes that are looked at in one hold of the tree.
+/// Container and TTL znodes to examine per acquisition of the tree lock.
 const SEARCHED_AT_ONCE: usize = 8192;
-/// Those that are deleted in one hold of the core. Each has a line in the log.
+/// Znodes to delete per acquisition of the core lock. Each deletion is logged.
 const REAPED_AT_ONCE: usize = 256;
 
 pub struct Maintenance {
@@ -35,13 +36,13 @@ pub struct Maintenance {
     health: HealthWatch,
 }
 
-/// Deletes nodes one after another, so that clients do not wait for thousands of deletions.
+/// Deletes container and TTL znodes at a limited rate, like ZooKeeper's `ContainerManager`.
 struct Reaper {
     options: ContainerReaping,
     search_interval_ms: u64,
     /// Paths to delete, in reverse order.
     due: Vec<String>,
-    /// Where the search goes on when these are deleted.
+    /// Where the search continues when these are deleted.
     search: Option<Search>,
     next_search_ms: u64,
     next_deletion_ms: f64,
@@ -100,12 +101,12 @@ impl Maintenance {
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
             }
         }
-        // It ends soon after the server, and holds the data directory until then.
+        // A purge stops soon after the server, and holds the data directory lock until then.
         self.purge.take().map(JoinHandle::join);
     }
 
-    /// Has the core do a slice of its expiries and heavy writes. Returns how long this thread may
-    /// sleep, milliseconds.
+    /// Runs one slice of session expiry and deferred writes. Returns how many milliseconds this
+    /// thread may sleep.
     fn tick(&self, now: Now) -> u64 {
         let dispatcher = &*self.dispatcher;
         let heard_ms = dispatcher.hearing.through_ms(now.mono_ms);
@@ -118,8 +119,8 @@ impl Maintenance {
         let mut sleep_ms = LONGEST_SLEEP_MS;
         match deadline_ms {
             Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
-            // The session may have been heard from since. A thread that sleeps has nothing unread,
-            // but only a round of its own proves that.
+            // A ping may still be unprocessed. Wake the I/O threads, because only a completed
+            // iteration advances their watermarks.
             Some(at_ms) if at_ms > heard_ms => {
                 dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
                 dispatcher.links.iter().for_each(|links| links.wakeup.wake());
@@ -127,7 +128,7 @@ impl Maintenance {
             }
             _ => {}
         }
-        // Deadlines count only up to `heard_ms`, so whatever has a time is due.
+        // The core ignores deadlines after `heard_ms`, so any work that it reports is due.
         if work_ms.is_some() {
             dispatcher.handle(dispatcher.services.now(), [Input::Tick]);
             return 0;

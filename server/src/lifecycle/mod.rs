@@ -1,5 +1,5 @@
-//! From the start of the process to its end: opening the files and ports, starting the threads,
-//! signals, reloads, and the stop.
+//! The life cycle of the server process: startup, periodic maintenance, signal handling, reloads
+//! and graceful shutdown.
 
 mod listeners;
 mod maintenance;

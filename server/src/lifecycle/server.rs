@@ -1,7 +1,8 @@
-//! The life cycle of the server: [`Opened::open`] recovers the files and binds the port,
-//! [`Opened::start`] starts the threads, [`Server::wait`] waits for a signal, and [`Server::stop`]
-//! ends the threads so that no acknowledged write is lost. After a reload ([`super::reload`]) the
-//! first two also take over what the previous program has left.
+//! Startup and shutdown. [`Opened::open`] binds the client ports and recovers the data,
+//! [`Opened::start`] spawns the threads, [`Server::wait`] waits for a signal, and [`Server::stop`]
+//! joins the threads in an order that loses no acknowledged write. After a reload
+//! ([`super::reload`]), the first two also adopt the inherited connections. A snapshot restore
+//! repeats the cycle within the same process.
 
 use crate::clients::tasks::{self, Tasks};
 use crate::disk::integrity::{Depth, rescue};
@@ -81,10 +82,10 @@ pub fn serve(
     outcome
 }
 
-/// What outlasts a server that a restored snapshot replaces.
+/// State that survives the in-process restart for a snapshot restore.
 struct Process {
     reloader: Reloader,
-    /// For the first server, after a reload.
+    /// The state inherited from a reload, until the first server instance takes it.
     heritage: Option<Heritage>,
     sockets: Sockets,
 }
@@ -97,8 +98,7 @@ fn run(
     let missing = config.missing_directories();
     let outcome = run_in_directories(config, audit, process);
     if outcome.is_err() {
-        // A start that fails, for instance since a port is taken, leaves no empty directories.
-        // Others stay.
+        // A failed startup removes the directories that it created, if they are still empty.
         missing.iter().for_each(|directory| drop(std::fs::remove_dir(directory)));
     }
     outcome
@@ -147,7 +147,7 @@ fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, F
         .transpose()
 }
 
-/// The ports for operators, which stay open while a snapshot is restored.
+/// The AdminServer and metrics ports, which stay open during a restore.
 struct OperatorPorts {
     metrics: Option<Arc<MetricsServer>>,
     admin: Option<Arc<AdminServer>>,
@@ -158,7 +158,7 @@ impl OperatorPorts {
     fn open(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
         let metrics = MetricsServer::start(config, sockets)?;
         let admin = match AdminServer::start(config, sockets) {
-            // As in Java, a member runs without its AdminServer if need be.
+            // As in ZooKeeper, a member runs without its AdminServer if necessary.
             Err(failure) if config.ensemble.is_some() => {
                 warn!("{}", failure.message);
                 None
@@ -212,7 +212,7 @@ struct Opened {
     ledger: Ledger,
     snapshot_zxid: Option<Zxid>,
     replayed: Replayed,
-    /// With the transactions that are logged and not applied.
+    /// The state inherited from a reload, with the logged but unapplied transactions.
     heritage: Option<(Heritage, Option<Tail>)>,
     locks: Arc<LockingDisk>,
     book: Arc<LoginBook>,
@@ -231,7 +231,8 @@ impl Opened {
         raise_file_limit();
         log_options(&config);
         let now = clock::now();
-        // Before the first hash table is made: clients choose the keys of those of the tree.
+        // Seed before any hash table exists: clients choose the tree's keys, and could force
+        // collisions.
         oxkeeper_proto::collections::set_seed(
             now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
         );
@@ -383,7 +384,7 @@ impl Opened {
         to_log
             .send(writer)
             .map_err(|_| Failure::unexpected("the transaction log thread exited during startup"))?;
-        // As in Java, a start ends with a snapshot, except for members: their trees may hold
+        // As in ZooKeeper, a start ends with a snapshot, except for members: their trees may hold
         // transactions that were never committed.
         if is_snapshot_old && dispatcher.links.is_none() {
             snapshots.begin(&dispatcher);
@@ -394,7 +395,7 @@ impl Opened {
         let membership = Membership::start(&mut threads, &dispatcher, &tasks)?;
         operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
         if installed.is_some() {
-            // The fronts have to know what is served before they read what was carried over.
+            // The fronts must learn the service level before they read inherited requests.
             dispatcher.handle(clock::now(), []);
         }
         let count = dispatcher.reactors.len();
@@ -426,7 +427,7 @@ impl Opened {
 /// A server whose threads run.
 struct Server {
     running: Running,
-    /// The rest of the reload that has started this server.
+    /// The remaining steps of the reload that started this server, if any.
     taken: Option<Taken>,
     threads: ThreadGroup,
     orders: Orders,
@@ -435,7 +436,7 @@ struct Server {
     membership: Option<Membership>,
 }
 
-/// What the next server takes over from one that a restored snapshot has replaced.
+/// What the next server instance inherits after a restore.
 struct Restored {
     /// The same port, also if the system had chosen it.
     client_port: u16,
@@ -444,7 +445,7 @@ struct Restored {
 }
 
 impl Server {
-    /// Returns why the server has to end. After a successful reload it does not return.
+    /// Handles reloads until a shutdown is requested. Does not return after a successful reload.
     fn wait(&mut self, reloader: &Reloader) -> End {
         if let Some(taken) = self.taken.take() {
             taken.finish(&self.running, &mut self.orders);
@@ -480,7 +481,7 @@ impl Server {
         };
         services.status.set(Status::Stopping);
         dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
-        // These hold requests for snapshots, which keep the thread of the snapshots running.
+        // These hold handles that keep the snapshot thread alive.
         operators.detach();
         drop(files);
         threads.join();
@@ -515,8 +516,8 @@ impl Server {
     }
 }
 
-/// Makes the peer of a member from what its files say. The configuration learns of a proposed one
-/// in the tree.
+/// Creates the Zab peer from the recovered state; `None` when standalone. Also updates `config`
+/// with a proposed reconfiguration found in the tree.
 fn open_peer(
     config: &mut ServerConfig,
     store: &Store,
@@ -558,8 +559,8 @@ fn open_peer(
     )))
 }
 
-/// Tells the service manager that the server is ready, and from then on that its locks can be had
-/// and its reactors take turns.
+/// Reports readiness to systemd and starts its watchdog. A keep-alive is sent only if the core and
+/// tree can be locked and no reactor is stalled.
 fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     // While a snapshot is restored there is no dispatcher, and the process counts as alive.
     let guarded = Arc::downgrade(dispatcher);
@@ -574,7 +575,7 @@ fn notify(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
     notifier
 }
 
-/// Logs the options that Java logs at a start, in its words.
+/// Logs the same startup lines as ZooKeeper.
 fn log_options(config: &ServerConfig) {
     info!("autopurge.snapRetainCount set to {}", config.storage.autopurge_snap_retain_count);
     match config.storage.autopurge_interval_ms {
@@ -608,8 +609,8 @@ fn log_options(config: &ServerConfig) {
     );
 }
 
-/// Raises the limit of open files to the highest allowed one. On most machines it is 1024, which a
-/// crowd of clients exhausts.
+/// Raises the soft limit on open files as far as allowed. The usual 1024 is too low for many
+/// clients.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let shown =

@@ -1,14 +1,14 @@
-//! The signals that end the server.
+//! Installs the handlers for the signals that trigger a graceful shutdown.
 
 use crate::system::failure::Failure;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-/// Catches SIGTERM, SIGINT and SIGHUP from now on. As in Java, the last two stay ignored if the
-/// server was started so, with `nohup` or in the background of a script.
+/// Catches SIGTERM, SIGINT and SIGHUP from now on. As in ZooKeeper, the last two stay ignored if
+/// the server was started so, with `nohup` or in the background of a script.
 ///
 /// # Errors
-/// The system refuses it.
+/// A signal handler cannot be installed.
 pub fn catch() -> Result<Signals, Failure> {
     let signals = [SIGTERM, SIGINT, SIGHUP]
         .into_iter()

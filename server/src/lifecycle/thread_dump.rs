@@ -1,8 +1,8 @@
-//! Prints a thread dump on standard output for SIGQUIT, as a JVM does for `kill -3`. The server
-//! continues.
+//! Prints a thread dump to standard output on SIGQUIT, like a JVM on `kill -3`. The server keeps
+//! running.
 //!
-//! Names, states, processor time and system calls come from the kernel. A dump must work when
-//! threads are blocked, so it waits for no lock.
+//! Thread names, states, CPU times and system calls come from the kernel. A dump must work during a
+//! deadlock, so it never waits for the server's locks.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -60,7 +60,7 @@ const PURPOSES: &[(&str, &str)] = &[
 /// Prints a dump for each SIGQUIT from now on.
 ///
 /// # Errors
-/// The signal cannot be caught, or the system has no thread for us.
+/// The signal cannot be caught, or a thread cannot be spawned.
 pub fn answer_sigquit() -> io::Result<()> {
     let mut signals = Signals::new([SIGQUIT])?;
     let answer = move || {

@@ -1,4 +1,5 @@
-//! Starts the threads of a server.
+//! Spawns the server's threads at startup and wires them together: the reactors (client I/O), the
+//! background disk and maintenance threads, and the quorum threads.
 
 use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
@@ -30,7 +31,7 @@ use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
 use std::sync::{Arc, Weak, mpsc};
 
-/// No machine has been measured on which more reactors pay for their threads and wake-ups.
+/// More reactors have not been measured to outweigh the cost of their threads and wake-ups.
 const MAX_DEFAULT_REACTORS: usize = 8;
 
 /// Makes the handle and the poll of each reactor.
@@ -70,8 +71,7 @@ pub fn open_reactors(
     Ok((reactors, polls))
 }
 
-/// Starts the threads that write snapshots, record milestones, note sessions and move memory into
-/// huge pages.
+/// Starts the background threads for snapshots, file checks, session records and huge pages.
 pub fn start_helpers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
@@ -152,7 +152,7 @@ pub fn start_reactors(
         logins: logins::start(threads, &dispatcher.services, tasks)?,
     };
     let config = &dispatcher.services.config;
-    // Limits count for each port, as in Java.
+    // Limits count for each port, as in ZooKeeper.
     let handshakes =
         helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
     let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));

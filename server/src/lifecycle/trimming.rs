@@ -1,26 +1,26 @@
-//! Returns memory to the system: after mass deletions, after many sessions have ended, and when a
-//! start or a synchronisation is over.
+//! Returns free heap memory to the operating system, which the allocator would otherwise retain.
+//! This runs after the tree or the number of sessions has shrunk substantially, and after startup
+//! or a sync with the leader.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
 use oxkeeper_tree::{Shrinking, Tree};
 
-/// Interval between two looks at the size of the tree.
+/// Interval between checks of the tree's size.
 const INTERVAL_MS: u64 = 1000;
-/// What a znode takes beside its path and data, and what a session takes with its connection.
+/// Estimated overhead of a znode, and of a session with its connection.
 const ZNODE_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 2048;
-/// Memory is returned when the tree has lost this much, and this part of its peak.
+/// Trim when the tree has shrunk by at least this many bytes and this fraction of its peak.
 const LEAST_LOSS_BYTES: u64 = 4 << 20;
 const LEAST_LOSS_ONE_OF: u64 = 8;
-/// The allocator is locked while it returns memory. The next look comes no sooner than so many
-/// times as long as that took.
+/// Trimming locks the allocator, so wait this multiple of its duration before the next check.
 const PAUSES_PER_TRIM: u64 = 20;
 
 pub struct Trimmer {
     was_serving: bool,
     next_look_ms: u64,
-    /// The largest size since memory was returned. `None` if that is due whatever the size.
+    /// The peak size since the last trim. `None` forces a trim.
     peak_bytes: Option<u64>,
     shrinking: Option<Shrinking>,
     /// A snapshot was being written when memory was returned. It keeps copies of the deleted znodes

@@ -1,5 +1,6 @@
-//! The threads that answer four-letter words, so that no reactor waits for an answer. Words whose
-//! answers may be long have a thread of their own, and `srvr` or `ruok` never wait behind them.
+//! Executes four-letter commands on dedicated threads, so that they never block client I/O.
+//! Commands with potentially large output use a second thread, so that `srvr` and `ruok` do not
+//! queue behind them.
 
 use crate::clients::connection::UnsentAnswer;
 use crate::clients::tasks::{Question, ReactorTask, Tasks};
@@ -16,12 +17,12 @@ use std::sync::mpsc::{self, Receiver, SendError};
 use std::time::Duration;
 use std::{fmt, thread};
 
-/// Some millions of watches. A longer answer is cut off, with a warning in the log.
+/// Enough for millions of watches. Longer output is truncated with a warning.
 const LONGEST_ANSWER_BYTES: usize = 256 << 20;
-/// Unsent bytes beyond which words with long answers wait. A client that does not read its answer
-/// is closed by the deadline of connections without a session.
+/// Commands with large output wait while more than this is unsent. A client that does not read its
+/// response is closed after `nio.sessionlessCnxnTimeout`.
 const UNSENT_LIMIT_BYTES: usize = 64 << 20;
-/// Interval at which waiting words are tried again.
+/// Retry interval for those commands.
 const UNSENT_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct FourLetterWords {
@@ -40,7 +41,7 @@ impl FourLetterWords {
     /// Runs until all reactors have ended.
     pub fn run(self, questions: &Receiver<Question>) {
         let unsent = Arc::new(AtomicUsize::new(0));
-        // The connections bound it: each has one word at most.
+        // Bounded, because each connection sends at most one command.
         let (to_long, long) = mpsc::channel();
         let (words, unsent) = (&self, &unsent);
         let answer_long =
@@ -91,7 +92,7 @@ impl FourLetterWords {
 
     fn answer(&self, question: &Question) -> Vec<u8> {
         let command = question.command;
-        // ZooKeeper closes the connection at a word that it does not know.
+        // ZooKeeper closes the connection on an unknown command.
         if command == Command::Ftfl && !self.dispatcher.services.config.clients.clickhouse_enabled {
             return Vec::new();
         }
@@ -109,7 +110,7 @@ impl FourLetterWords {
             .gather_as(command.needs(), Status::takes_clients, |view| self.render(command, view))
     }
 
-    /// Answers the words that move the leader, as ClickHouse Keeper does.
+    /// Handles ClickHouse Keeper's leadership transfer commands, `rqld` and `ydld`.
     fn move_leader(&self, command: Command) -> Option<String> {
         let (wish, request) = match command {
             Command::Rqld => (Wish::Lead, "leadership request"),
@@ -150,13 +151,13 @@ impl FourLetterWords {
         if command == Command::Mntr {
             text.extend_from_slice(crate::system::holds::lines().as_bytes());
         }
-        // As in Java, each chunk counts as a packet, and the statistics in the answer do not
+        // As in ZooKeeper, each chunk counts as a packet, and the statistics in the answer do not
         // include it.
         self.dispatcher.services.metrics.record(|recorder| recorder.batch().packets_sent(packets));
         text
     }
 
-    /// Carries out what a word does beside printing.
+    /// Applies the side effects of a command.
     fn carry_out(&self, question: &Question) {
         match question.command {
             Command::Srst => {

@@ -1,4 +1,5 @@
-//! TLS on the ports for HTTP, from their options: the AdminServer and `/metrics`.
+//! Configures HTTPS for the AdminServer and the metrics port, and maps the AdminServer's client
+//! certificates to `x509` identities.
 
 use crate::system::failure::Failure;
 use crate::tls::{self, Certificate, ClientAuth, Family, PortMode, Side};
@@ -8,8 +9,8 @@ use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerCo
 use oxkeeper_monitor::admin::http::TlsPort;
 use oxkeeper_monitor::seldom::Seldom;
 
-/// Returns what the AdminServer's port takes besides plain connections. Its stores are those of the
-/// links between servers, as in Java.
+/// Returns the AdminServer's TLS settings, if enabled. As in ZooKeeper, it uses the quorum key
+/// store and trust store.
 ///
 /// # Errors
 /// The stores cannot be used, or certificates are asked for on a port without TLS.
@@ -24,7 +25,7 @@ pub fn of_admin_server(
     client_auth.map(|client_auth| open(config, Family::Quorum, client_auth, mode)).transpose()
 }
 
-/// Returns the rules of the port for metrics with TLS.
+/// Returns the TLS settings of the metrics port.
 ///
 /// # Errors
 /// The stores cannot be used.
@@ -53,11 +54,10 @@ fn open(
     Ok(TlsPort { context: tls::open(options, Side::Server)?, mode })
 }
 
-/// Returns the identities of a client of the AdminServer, which shows this certificate
-/// (`Authorization: x509`).
+/// Returns the identities for an AdminServer client certificate (`Authorization: x509`).
 ///
-/// The port has checked it with the trust store for servers. Clients are those whom the trust store
-/// of the port for clients knows, as in Java, so both must be the same.
+/// The handshake validated it against the quorum trust store. As in ZooKeeper, client identities
+/// must be trusted by the client trust store, so both must be the same file.
 pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
     static OTHER_STORES: Seldom = Seldom::new();
     if !trusts_clients(config) {
@@ -74,8 +74,7 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
     crate::sasl::identify(&crate::sasl::x509_scheme(config), certificate)
 }
 
-/// Returns whether the AdminServer has the trust store and the revocation lists of the port for
-/// clients.
+/// Returns whether the AdminServer has the trust store and the CRLs of the client port.
 pub fn trusts_clients(config: &ServerConfig) -> bool {
     let texts = &config.security.tls.0;
     let of_servers = texts.get("ssl.quorum.trustStore.location");

@@ -1,5 +1,6 @@
-//! Gathers how near the server is to each limit, from what the tree, the core and the threads have
-//! noted. Nothing here walks the tree.
+//! Measures how close the server is to its limits, for the health checks: disk space, file
+//! descriptors, memory, `jute.maxbuffer`, and sequence and version counters. It reads precomputed
+//! values and never walks the tree.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::health_notes::Resources;
@@ -15,22 +16,23 @@ use oxkeeper_tree::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure, Tree};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// So many znodes or clients are named for each limit.
+/// Number of znodes or clients to report per limit.
 const MOST_NAMED: usize = 3;
-/// Bounds of the interval between two looks at the resources.
+/// Range of the resource polling interval.
 const LEAST_INTERVAL: Duration = Duration::from_secs(1);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval is so many times as long as a look, which may have to list all descriptors.
+/// The interval is this multiple of a poll's duration, since a poll may list all descriptors.
 const PAUSES_PER_LOOK: u32 = 100;
 
-/// Who gets the findings. They are open to all, but the names of znodes and clients are not.
+/// The recipient of a health report. The report is public, but znode paths and client details are
+/// not.
 #[derive(Clone, Copy)]
 pub enum Audience<'a> {
     /// The log and the service manager, which get all names.
     Operator,
     /// Somebody who could connect as a client with these identities.
     Client(&'a [Identity]),
-    /// Somebody whom no port for clients would serve.
+    /// A caller that no client port would accept.
     Stranger,
 }
 
@@ -68,9 +70,8 @@ pub fn passes_every_acl(schemes: &Schemes, ids: &[Identity]) -> bool {
     schemes.permits(&nobody, perms::READ, ids)
 }
 
-/// Looks at disks, descriptors and memory until the server stops and this thread is unparked. It
-/// has a thread of its own, because a disk that does not answer must hold up neither probes nor the
-/// expiry of sessions.
+/// Polls disk, descriptor and memory usage until shutdown. It runs on its own thread, so that a
+/// hung disk blocks neither probes nor session expiry.
 pub fn watch_resources(services: &Services) {
     while !services.is_stopping() {
         let begun = Instant::now();
@@ -109,7 +110,7 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
         most: most.max(1) as u64,
     }));
     let buffer_bytes = u64::from(services.config.jute_max_buffer_bytes).max(1);
-    // Who raises jute.maxbuffer has to do so on the clients, too.
+    // Assume that a raised `jute.maxbuffer` was also raised on the clients.
     let reply_bytes = buffer_bytes.max(CLIENT_LIMIT_BYTES as u64);
     let frames = services.health.limits.long_frames(now_ms);
     let tree = dispatcher.tree();

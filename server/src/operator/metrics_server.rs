@@ -1,4 +1,6 @@
-//! Serves `/metrics` to Prometheus, on `metricsProvider.httpPort` and `metricsProvider.httpsPort`.
+//! Serves Prometheus metrics at `/metrics` on `metricsProvider.httpPort` and
+//! `metricsProvider.httpsPort`, like ZooKeeper's `PrometheusMetricsProvider`. During startup and
+//! restore it reports only process metrics.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::https;
@@ -19,7 +21,7 @@ use std::time::Duration;
 
 /// Idle connections are closed after this time.
 const IDLE_TIME: Duration = Duration::from_secs(60);
-/// Java's exit code for any unexpected error.
+/// ZooKeeper's exit code for any unexpected error.
 const EXIT_METRICS: i32 = 1;
 
 pub struct MetricsServer {

@@ -1,5 +1,6 @@
-//! The threads that answer operators. They gather [`views`] of the running server, which
-//! `oxkeeper-monitor` renders.
+//! The administrative interfaces: four-letter commands, the AdminServer, the web console, metrics
+//! and health checks. They collect [`views`] of the running server, which `oxkeeper-monitor`
+//! formats.
 
 pub mod admin;
 mod certificates;

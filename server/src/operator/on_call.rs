@@ -1,18 +1,19 @@
-//! Answers an operator's questions about clients for the whole ensemble, and stops clients.
+//! Ensemble-wide client administration: lists clients and lock holders (`who`), disconnects clients
+//! and closes sessions (`endsession`).
 //!
-//! Each member knows only its own connections. The member that the operator has reached checks the
-//! permissions, asks the others ([`crate::peers::questions`]), and shows what the caller may see.
-//! So no credentials leave it.
+//! Each server knows only its own connections. The server that receives a request checks the
+//! caller's permissions, queries the others ([`crate::peers::questions`]) and filters the result,
+//! so credentials are never forwarded.
 //!
 //! | module | content |
 //! |---|---|
-//! | `own` | what a member tells the others about its connections |
-//! | `survey` | asks all members, and notes which have not answered |
-//! | `who` | holder, waiters and watchers of a znode |
-//! | `clients` | the heaviest clients, and one client with its ephemerals and watches |
-//! | `ending` | closes connections and ends sessions |
-//! | `inquiries` | the requests of `oxkeeper cli` |
-//! | `gate` | bounds the share of a processor that all this takes |
+//! | `own` | handles queries about local connections |
+//! | `survey` | fans a query out to all servers |
+//! | `who` | the holder, waiters and watchers of a lock |
+//! | `clients` | the busiest clients, and the details of one session |
+//! | `ending` | `disconnect` and `endsession` |
+//! | `inquiries` | handles requests from `oxkeeper cli` |
+//! | `gate` | limits the CPU time of these queries |
 
 mod clients;
 mod ending;
@@ -40,10 +41,10 @@ use oxkeeper_proto::SessionId;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-/// Bound on the inquiries, and on the questions of other members, that wait for their thread.
+/// Queue capacity for CLI requests, and for queries from other servers.
 const MOST_WAITING: usize = 16;
 
-/// Why a request was not carried out: a status of HTTP, and the cause with its remedy.
+/// A failed request: an HTTP status, and a message with the cause and remedy.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal(pub u16, pub String);
 
@@ -60,9 +61,9 @@ pub struct OnCall {
     views: Views,
     /// `None` on a standalone server.
     members: Option<Members>,
-    /// For the callers of this member.
+    /// Throttles requests from local callers.
     gate: Gate,
-    /// For the questions of other members.
+    /// Throttles queries from other servers.
     answers: Gate,
     endings: ending::Endings,
 }
@@ -71,7 +72,7 @@ impl OnCall {
     /// Starts the threads. Call it before the reactors run.
     ///
     /// # Errors
-    /// The system has no thread for us.
+    /// A thread cannot be spawned.
     pub fn start(
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
@@ -130,7 +131,8 @@ impl OnCall {
         Ok(sender)
     }
 
-    /// Returns whether there are other voters, and those that serve are no quorum without this one.
+    /// Returns whether the other serving voters would lose their quorum without this server. False
+    /// for a sole voter.
     pub fn does_quorum_need_me(&self) -> bool {
         let Some(members) = &self.members else { return false };
         let (me, quorum) = {
@@ -141,7 +143,8 @@ impl OnCall {
         if others.is_empty() || !quorum.is_voter(me) {
             return false;
         }
-        // ZooKeeper and Oxkeeper 0.2.0 do not tell. They count if they can be reached.
+        // ZooKeeper and Oxkeeper 0.2.0 do not support this query, so they count as serving if
+        // reachable.
         let answers =
             members.ask(&others, to_line(&Request::Serving).into(), || self.is_stopping());
         let outside = [Err(Missing::Unreachable), Ok(b"false".to_vec())];
@@ -175,7 +178,7 @@ fn parse_session(text: &str) -> Result<SessionId, Refusal> {
     })
 }
 
-/// Returns the beginning of a client's text.
+/// Truncates client-supplied text.
 pub fn shortened(text: &str, most_characters: usize) -> String {
     match text.char_indices().nth(most_characters) {
         Some((end, _)) => format!("{}...", &text[..end]),

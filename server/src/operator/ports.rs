@@ -1,4 +1,5 @@
-//! The ports of the running server: their sockets, and how each is protected.
+//! Tracks the listening sockets by option name, so that a reload can pass them on. Also lists each
+//! port's TLS and authentication requirements for the health report.
 
 use crate::dispatch::services::Services;
 use crate::tls::{self, ClientAuth, Family};
@@ -31,10 +32,10 @@ impl Sockets {
         Some(self.inherited.swap_remove(at).1)
     }
 
-    /// Returns the inherited socket of a port for HTTP, or binds a new one.
+    /// Returns the inherited socket of a HTTP port, or binds a new one.
     ///
     /// # Errors
-    /// Those of [`http::bind`].
+    /// See [`http::bind`].
     pub fn for_http(
         &mut self,
         option: &'static str,
@@ -42,7 +43,7 @@ impl Sockets {
         port: u16,
     ) -> io::Result<Arc<TcpListener>> {
         let listener = Arc::new(self.take(option).map_or_else(|| http::bind(address, port), Ok)?);
-        // It may have been a port for clients.
+        // An inherited socket may have been a client port, which is non-blocking.
         listener.set_nonblocking(false)?;
         self.http.push((option, listener.clone()));
         Ok(listener)

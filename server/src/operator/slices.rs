@@ -1,4 +1,5 @@
-//! Long reports take their locks for one slice of work at a time.
+//! Splits large admin reports into bounded slices of work. Locks are released between slices, so
+//! that listing millions of watches or znodes does not stall clients.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Gathers the state of the server for four-letter words, the AdminServer and `/metrics`.
+//! Collects the server state that four-letter commands, the AdminServer and `/metrics` report.
 //!
-//! No lock is held for a time that grows with the tree, the watches, the sessions or the
-//! connections: numbers are counters, and lists are read in [`slices`]. A list is therefore not of
-//! one moment. What lasts throughout is in it once; what comes or goes meanwhile may be missing.
+//! Lock hold times do not grow with the amount of data: totals come from counters, and lists are
+//! read in [`slices`]. A list is therefore not an atomic snapshot. An item that exists throughout
+//! appears exactly once; one that is added or removed meanwhile may be missing.
 
 mod connections;
 mod sessions;
@@ -115,8 +115,8 @@ impl Views {
                 statistics.proposal_sizes = [last, least, most].map(|size| size as i64);
             }
             let tree = self.dispatcher.tree();
-            // As in Java, the beginning of its epoch counts as a zxid on a leader, and not on
-            // learners.
+            // As in ZooKeeper, a leader reports at least the first zxid of its epoch; a learner
+            // does not.
             let begun = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
             statistics.zxid = tree.last_zxid().max(begun);
             statistics.nodes = tree.node_count() as u64;
@@ -146,7 +146,7 @@ impl Views {
     /// Returns all metrics for Prometheus, whatever provider is configured.
     pub fn families(&self, process_info: bool) -> Vec<Family> {
         let Self { services, dispatcher, .. } = self;
-        // From the first question on: the buckets cost memory.
+        // Histograms cost memory, so they are enabled by the first scrape.
         services.metrics.keep_all_distributions();
         let reading = services.metrics.read();
         let (mode, serving) = self.mode_and_service(Status::is_serving);

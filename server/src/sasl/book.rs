@@ -1,8 +1,8 @@
-//! Remembers who has logged in by SASL, so that a reload can judge each login anew.
+//! A registry of the users and principals that have authenticated by SASL, so that a reload can
+//! revalidate them against the new configuration.
 //!
-//! A connection keeps only its id, which rules have made of a user's or principal's name. The
-//! book has the names. Several names may have one id, and their connections then stay or go
-//! together.
+//! A connection stores only its mapped id, so the original names are kept here. If several names
+//! map to one id and any of them fails revalidation, all connections with that id are closed.
 
 use crate::system::locks::unpoisoned;
 use base64::Engine as _;
@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// What vouches for the names of clients.
+/// The credentials against which clients are authenticated.
 pub enum Authority {
-    /// Clients cannot log in.
+    /// SASL is disabled.
     Nobody,
     Passwords(Arc<Users>),
     Keytab {
@@ -37,7 +37,7 @@ impl Authority {
 pub struct LoginBook {
     authority: Authority,
     scheme: Arc<SaslScheme>,
-    /// Only those who have proven their names get in, so the users or the KDC bound it.
+    /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
     names: Mutex<BTreeSet<String>>,
 }
 
@@ -52,13 +52,13 @@ impl LoginBook {
         Arc::new(Self { authority, scheme, names: Mutex::default() })
     }
 
-    /// Returns an acceptor that enters its client in this book.
+    /// Wraps an acceptor so that it records each authenticated name.
     pub fn watch(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
         Box::new(Watched { acceptor, book: self.clone() })
     }
 
-    /// Describes the logins behind these ids for [`Self::judge`] of the next program. Adds the
-    /// Kerberos replay cache, so that a reload makes no used token valid again.
+    /// Serialises the users with these ids for [`Self::judge`] in the new binary. Includes the
+    /// Kerberos replay cache, so that used tokens cannot be replayed after a reload.
     pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
@@ -76,8 +76,8 @@ impl LoginBook {
         json!({"logins": logins, "keytab": keytab, "replay_cache": replay_cache})
     }
 
-    /// Judges the logins that the previous program has described, and enters those that still
-    /// hold. Returns each id, with the reason if its connections have to be closed.
+    /// Revalidates the users from before a reload, and records those that are still valid. Returns
+    /// each id, with a reason if its connections must be closed.
     pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
         // Versions before 0.3.0 send none.
         let replay_cache = described["replay_cache"].as_str().unwrap_or_default();

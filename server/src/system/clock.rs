@@ -1,22 +1,22 @@
-//! The clocks of the process. Reading one costs as much as some steps of a request, so a thread
-//! reads both when it wakes, and then at most the monotonic one.
+//! Reads the monotonic and wall clocks. A clock read is a noticeable part of a request's cost, so a
+//! thread reads both when it wakes, and afterwards derives wall time from the monotonic clock.
 
 use oxkeeper_replica::request::Now;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Added to the monotonic clock, which begins with the system, so that earlier times are positive,
-/// too.
+/// Offset for the monotonic clock, which starts at boot, so that subtracting a duration does not
+/// underflow.
 const BEGINNING_S: u64 = 86_400;
 
-/// Returns both clocks. The wall clock is the C library's, so that a library can give this process
-/// another time, as for Java.
+/// Reads both clocks. Wall time comes from libc, so that a preloaded library can fake it, as it can
+/// for a JVM.
 pub fn now() -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Now { mono_ms: now_ms(), wall_ms: wall.as_millis() as i64 }
 }
 
-/// The clocks as a thread reads them that does so often.
+/// A clock for hot loops, which reads the wall clock only occasionally.
 #[derive(Default)]
 pub struct FrequentClock {
     /// When the wall clock was read last.
@@ -39,13 +39,12 @@ impl FrequentClock {
     }
 }
 
-/// Returns both clocks a little later than `then`. The wall clock counts as not having been set
-/// since.
+/// Returns the current time, assuming that the wall clock has not been set since `then`.
 pub fn later(then: Now) -> Now {
     at(then, now_ms())
 }
 
-/// Returns both clocks for a later time of the monotonic one.
+/// Advances `then` to a later monotonic time.
 pub fn at(then: Now, mono_ms: u64) -> Now {
     Now { mono_ms, wall_ms: then.wall_ms + mono_ms.saturating_sub(then.mono_ms).cast_signed() }
 }

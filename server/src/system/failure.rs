@@ -1,4 +1,4 @@
-//! The reason why a server does not start or has to end.
+//! A fatal server error: the message to print, and the exit code that ZooKeeper uses for it.
 
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNEXPECTED_ERROR};
 use oxkeeper_store::OpenError;
@@ -18,7 +18,7 @@ impl Failure {
         Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
     }
 
-    /// Returns what turns an error into a failure that names the part at fault.
+    /// Returns a closure for `map_err` that prefixes the error with `part`.
     pub fn of<E: Display>(part: &'static str) -> impl Fn(E) -> Self {
         move |error| Self::unexpected(format!("{part}: {error}"))
     }

@@ -1,6 +1,8 @@
-//! Measures the longest hold of the core, of the tree and of a reactor in processor time, which a
-//! busy machine does not change. That costs two system calls for each hold, so it is off unless the
-//! environment has `OXKEEPER_MEASURE_HOLDS=1`. `mntr` prints the results, and `srst` resets them.
+//! Optional profiling of the longest core lock hold, tree lock hold and client event loop
+//! iteration. It measures CPU time, so that other load on the machine does not distort the result.
+//!
+//! Each measurement costs two system calls, so it requires `OXKEEPER_MEASURE_HOLDS=1`. `mntr`
+//! prints the results, and `srst` resets them.
 
 use crate::system::locks::unpoisoned;
 use rustix::time::{ClockId, clock_gettime};

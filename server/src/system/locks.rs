@@ -1,10 +1,11 @@
-//! The order of the locks: a reactor, a front, the core, the tree, a front's watches, a front's
-//! inbox. No thread waits for a disk or a socket while it holds the core or the tree.
+//! Checks the lock order, and lets long jobs yield to waiting threads.
 //!
-//! Neither the compiler nor tests with little load find one kind of violation: a thread that holds
-//! the tree and takes the core, or the tree again. The core's holder waits for the tree, and a
-//! waiting writer keeps out new readers, so all three block for good. Builds with debug assertions
-//! check this rule.
+//! The order is: a reactor, its front, the core, the tree, a front's watches, a front's inbox. No
+//! thread may block on a disk or socket while holding the core or the tree.
+//!
+//! One violation shows only under load: locking the core, or the tree again, while holding the
+//! tree. A waiting writer blocks new readers of the tree, including the core's holder, so three
+//! threads can deadlock. Debug builds assert against this.
 
 use crate::system::holds::{Lock, Timed};
 use std::cell::Cell;
@@ -76,7 +77,7 @@ pub struct Waiters {
 }
 
 impl Waiters {
-    /// The longest wait for others, who may be waiting for yet another thread.
+    /// Limit on yielding, because the waiters may be blocked by a third thread.
     const PATIENCE: Duration = Duration::from_millis(20);
     const INTERVAL: Duration = Duration::from_micros(20);
 
@@ -89,7 +90,7 @@ impl Waiters {
         guard
     }
 
-    /// Returns when as many threads have got their locks as are waiting now.
+    /// Blocks until as many threads have acquired their locks as are waiting now.
     pub fn let_in(&self) {
         let waiting = self.begun.load(Ordering::Relaxed);
         let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;

@@ -1,5 +1,5 @@
-//! What every part of the server needs from the process and the system: clocks, locks, threads
-//! and failures.
+//! Low-level utilities for all server modules: clocks, lock helpers, pause detection, thread
+//! management and fatal errors.
 
 pub mod clock;
 pub mod failure;

@@ -1,9 +1,10 @@
-//! Detects that the process was suspended, by a signal or by a busy machine. Sessions must not
-//! expire for that time.
+//! Detects that the process was paused, for example by SIGSTOP or CPU starvation. The server could
+//! not receive pings during the pause, so that time must not count towards session or quorum
+//! timeouts.
 
 use oxkeeper_replica::core::Input;
 
-/// Belongs to a thread that expires sessions or ends links.
+/// A pause detector for a thread that enforces timeouts.
 pub struct Pulse {
     last_ms: u64,
     longest_ms: u64,

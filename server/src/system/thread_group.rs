@@ -1,10 +1,11 @@
-//! The threads of a server, and the order in which they end.
+//! Spawns the server's threads and joins them in a fixed order at shutdown, so that each outlives
+//! the threads that send it work.
 
 use crate::system::failure::Failure;
 use log::warn;
 use std::thread::{Builder, JoinHandle, Thread};
 
-/// Threads end in this order. Until it has ended, each may have work for the later ones.
+/// Shutdown order. A thread may send work to later stages until it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     Reactors,
@@ -26,15 +27,15 @@ pub struct ThreadGroup {
 struct Member {
     place: Place,
     thread: JoinHandle<()>,
-    /// Makes the thread end, beside the status of the server.
+    /// Tells the thread to exit, if the `Stopping` status is not enough.
     stop: Box<dyn FnOnce() + Send>,
 }
 
 impl ThreadGroup {
-    /// Starts a thread that ends by the status of the server, or with those that it works for.
+    /// Starts a thread that exits on the `Stopping` status, or when its channel is closed.
     ///
     /// # Errors
-    /// The system has no thread for us.
+    /// A thread cannot be spawned.
     pub fn spawn(
         &mut self,
         place: Place,
@@ -44,7 +45,7 @@ impl ThreadGroup {
         self.spawn_until(place, name, || (), body)
     }
 
-    /// Starts a thread that `stop` ends. It is called when the threads before it have ended.
+    /// Starts a thread with a `stop` callback, which runs once the earlier stages have exited.
     ///
     /// # Errors
     /// As [`Self::spawn`].
@@ -67,7 +68,7 @@ impl ThreadGroup {
         Ok(handle)
     }
 
-    /// Ends the threads one after another. The status of the server must be `Stopping`.
+    /// Stops and joins the threads in order. The server's status must be `Stopping`.
     pub fn join(mut self) {
         self.members.sort_by_key(|member| member.place);
         for Member { thread, stop, .. } in self.members {

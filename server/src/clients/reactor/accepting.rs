@@ -1,4 +1,6 @@
-//! How a reactor gets new connections.
+//! Accepts client connections and registers them with a reactor's event loop. The first reactor
+//! owns the listeners: it distributes plaintext connections round-robin, and passes those from the
+//! secure port to the TLS handshake threads.
 
 use super::*;
 
@@ -36,7 +38,7 @@ impl Reactor {
         self.ports.plain.iter_mut().for_each(|port| port.accept_at(now.mono_ms));
     }
 
-    /// Accepts new connections on the port for TLS, and has their handshakes made.
+    /// Accepts connections on the secure port and submits them for their TLS handshakes.
     pub(super) fn accept_secure(&mut self, now: Now) {
         let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes)
         else {

@@ -1,4 +1,6 @@
-//! The loop of a reactor's thread.
+//! The main loop of a client I/O thread: poll, lock the reactor, run one iteration. The reactor is
+//! behind a mutex so that other threads can send replies for it while it sleeps, and so that a
+//! reload can freeze it.
 
 use super::{EVENTS_PER_TURN, Reactor};
 use crate::clients::tasks::ReactorTask;
@@ -38,7 +40,7 @@ impl SharedReactor {
         shared
     }
 
-    /// Locks the reactor's thread out. A busy one may keep the caller waiting for many turns.
+    /// Blocks the reactor's thread. The mutex is unfair, so this can take many turns under load.
     pub fn lock(&self) -> MutexGuard<'_, Reactor> {
         unpoisoned(self.reactor.lock())
     }
@@ -49,8 +51,8 @@ impl SharedReactor {
         let (handle, services) = (&dispatcher.reactors[self.index], &dispatcher.services);
         let mut clock = FrequentClock::default();
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
-        // While the reactor is asleep, other threads wake it for its tasks and its inbox. Otherwise
-        // it has to look at them.
+        // Other threads wake the poll only while the reactor is marked asleep. Otherwise it must
+        // check its task queue and inbox itself.
         let (mut is_asleep, mut timeout) = (false, None);
         while !services.is_stopping() {
             match poll.poll(&mut events, if is_asleep { timeout } else { Some(Duration::ZERO) }) {

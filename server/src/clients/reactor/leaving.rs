@@ -1,12 +1,12 @@
-//! How the clients of a server that stops are sent away: each as soon as all its requests are
-//! answered, so that it need not wonder what has become of them.
+//! Drains client connections during a graceful shutdown. Each one is closed as soon as all its
+//! requests are answered, so that the client knows the outcome of every request that was executed.
 
 use super::{Phase, Reactor};
 use oxkeeper_replica::front::Front;
 
 impl Reactor {
-    /// Ends our side of each connection without an open request. Nothing has been read since the
-    /// server began to leave, so what the client sends now was certainly not done.
+    /// Half-closes each connection that has no outstanding request. Reading stopped when the
+    /// shutdown began, so no later request is executed.
     pub(super) fn dismiss_answered(&mut self, front: &mut Front) {
         // New clients are refused at once, and try another server.
         (self.ports.plain, self.ports.secure) = (None, None);

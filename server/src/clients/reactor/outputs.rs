@@ -1,11 +1,13 @@
-//! The output of a reactor's connections, and its share in the budget for unsent bytes.
+//! The output buffers of a reactor's connections, the queues of those that have data to send, and
+//! the accounting against `oxkeeper.maxUnsentBytes`.
 
 use oxkeeper_replica::flow::{Budget, Ledger, Output, Retained};
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::front::Outlets;
 use std::collections::VecDeque;
 
-/// The output of a slot. Its flags outlive a connection, as do the entries that they stand for.
+/// The output buffer of a connection slot. The flags outlive a connection because its queue entries
+/// do.
 #[derive(Default)]
 pub struct Outlet {
     pub output: Output,
@@ -15,14 +17,14 @@ pub struct Outlet {
     pub is_queued: bool,
 }
 
-/// The output of all connections. Apart from them, since the front writes to it while a connection
-/// is borrowed for reading.
+/// The output of all connections. It is stored separately because the front writes to it while a
+/// connection is borrowed for reading.
 pub struct Outputs {
     pub outlets: Vec<Outlet>,
     pub ledger: Ledger,
     /// Connections with new output, each once.
     pub dirty: Vec<u32>,
-    /// Connections whose output is sent as time allows, each once and in turn.
+    /// Connections with deferred output, served round-robin. Each appears at most once.
     pub queue: VecDeque<u32>,
     pub closes: Vec<u32>,
     pub resumes: Vec<u32>,

@@ -1,4 +1,7 @@
-//! How a reactor reads its connections: their first bytes, and then requests.
+//! The read path of a client I/O thread. The first four bytes of a connection distinguish a
+//! four-letter command, a TLS handshake and the client protocol. Requests are then framed and
+//! passed to the protocol state machine (`Front`). Each connection gets a bounded time slice, so
+//! that one busy client cannot starve the others.
 
 use super::ready::Stamping;
 use super::*;
@@ -7,18 +10,19 @@ use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_tree::Tree;
 use std::cell::Cell;
 
-/// The time of a turn for the light and for the heavy connections, microseconds.
+/// Read time per turn for the light and the heavy queue.
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
-/// So many light connections are read even on a slow machine, so that their writes share a batch.
+/// Minimum number of light connections to read per turn, so that writes are batched even on a slow
+/// machine.
 const LEAST_READ: usize = 16;
-/// What a write costs the core besides its bytes, in bytes.
+/// Fixed cost of a write for CPU accounting, expressed in payload bytes.
 const WRITE_BYTES: u64 = 256;
 /// The xid and the operation.
 const REQUEST_HEADER_BYTES: usize = 8;
 
 impl Reactor {
-    /// Gives listed connections one slice each. Those that are listed again, or for which the time
-    /// does not suffice, wait for the next turn.
+    /// Gives each ready connection one time slice. Connections that become ready again, or that do
+    /// not fit into this turn, wait for the next one.
     pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: TreeOfTurn<'_>) {
         let counts = [self.ready.queues[0].len(), self.ready.queues[1].len()];
         let mut is_behind = false;
@@ -42,7 +46,7 @@ impl Reactor {
         }
     }
 
-    /// Keeps the sessions of those alive that have bytes to read and wait for their turn.
+    /// Keeps sessions alive whose pings may be unread because the reactor is behind.
     #[inline(never)]
     fn hear_listed(&mut self, now: Now, front: &mut Front) {
         for &slot in self.ready.queues.iter().flatten() {
@@ -82,7 +86,7 @@ impl Reactor {
         let is_heavy = front.is_slice_over() || lap_us >= SLICE_US;
         if is_heavy {
             connection.is_heavy = true;
-            // What it has left causes no event.
+            // Polling is edge-triggered, so the remaining input causes no new event.
             self.ready.list(&mut connection, slot);
             if lap_us >= SLICE_US / 2 {
                 let at_ms = self.stopwatch.now_us / 1000;
@@ -284,8 +288,7 @@ impl Reactor {
         }
     }
 
-    /// Finds out whether a connection begins with a four-letter word, and passes that on to be
-    /// answered.
+    /// Detects the protocol from the first bytes, and dispatches a four-letter command.
     fn read_beginning(
         &mut self,
         front: &mut Front,
@@ -302,7 +305,8 @@ impl Reactor {
         }
         let word: [u8; 4] = connection.input.prefix()[..4].try_into().expect("four bytes");
         let Some(command) = Command::parse(&word) else {
-            // No request begins like a record of TLS: it would be longer than any limit allows.
+            // A TLS record header cannot be mistaken for a request: as a length it exceeds every
+            // limit.
             let is_tls = first_bytes(&word) != FirstBytes::Plain
                 && self.services.config.security.client_port_unification;
             if is_tls && !connection.stream.is_protected() {
@@ -314,7 +318,7 @@ impl Reactor {
             return Beginning::Requests;
         };
         let mut mask = None;
-        // The mask follows the word. A refused word is answered without it.
+        // The trace mask follows `stmk`. It is not awaited if the command is not whitelisted.
         if command == Command::Stmk && self.services.config.four_letter_whitelist.allows(command) {
             match connection.input.read_prefix(&mut connection.stream, 12) {
                 Ok(Prefix::Ready) => {
@@ -332,7 +336,7 @@ impl Reactor {
         connection.phase = Phase::Word;
         connection.input.discard_prefix();
         front.count_received(slot, word.len());
-        // The statistics in the answer include the question.
+        // The statistics in the response must include this request.
         self.record(clock::now(), front);
         // ZooKeeper logs this as INFO, and `top`, probes and collectors then fill its log.
         debug!(
@@ -346,7 +350,8 @@ impl Reactor {
         if self.helpers.words.send(question).is_ok() { Beginning::Wait } else { Beginning::Broken }
     }
 
-    /// Counts a connection without TLS, as Java does with Netty, without which it has no TLS.
+    /// Counts a plaintext connection, but only if TLS is configured: ZooKeeper counts them only
+    /// with Netty, which it needs for TLS.
     fn count_plain(&self, connection: &Connection) {
         if self.services.config.security.takes_tls_clients() && !connection.stream.is_protected() {
             let is_local = connection.peer.ip().to_canonical().is_loopback();
@@ -380,8 +385,8 @@ impl Reactor {
     }
 }
 
-/// Has the front handle its inbox before a connection's requests. That time is not the
-/// connection's, so its slice begins anew.
+/// Processes the front's inbox before a connection's requests. The time slice then restarts, so
+/// that the connection is not charged for this work.
 #[inline(never)]
 fn drain_in_slice(
     now: Now,
@@ -398,8 +403,8 @@ fn drain_in_slice(
 /// How reading a connection continues after its first bytes.
 enum Beginning {
     Requests,
-    /// The first bytes are incomplete, or another thread goes on: with a four-letter word or a TLS
-    /// handshake.
+    /// The first bytes are incomplete, or another thread takes over for a four-letter command or a
+    /// TLS handshake.
     Wait,
     Broken,
 }

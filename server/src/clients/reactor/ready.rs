@@ -1,4 +1,5 @@
-//! The connections that a reactor has to read, and since when their requests wait.
+//! The queues of connections that are ready to be read. Also tracks when their input arrived, so
+//! that request latency includes the time spent in these queues.
 
 use crate::clients::connection::Connection;
 use std::cell::Cell;
@@ -9,9 +10,9 @@ use std::io::{self, Read};
 /// reactor busy. Each turn serves both.
 #[derive(Default)]
 pub struct Ready {
-    /// By [`Connection::is_heavy`].
+    /// Indexed by [`Connection::is_heavy`].
     pub queues: [VecDeque<u32>; 2],
-    /// By slot.
+    /// Indexed by slot.
     pub arrivals: Vec<Arrival>,
 }
 
@@ -34,7 +35,7 @@ impl Ready {
 /// Milliseconds of the monotonic clock.
 #[derive(Clone, Copy)]
 pub struct Arrival {
-    /// Of those that were read last. Some of them may be kept for a later slice.
+    /// Arrival time of the bytes that were read last. Some may still be buffered.
     pub read_ms: u64,
     /// The first event since then; `u64::MAX` without one.
     pub event_ms: u64,

@@ -1,4 +1,5 @@
-//! How the statistics of a front become metrics, and lines about slow requests.
+//! Flushes a reactor's request statistics into the server's metrics once per loop iteration, and
+//! logs slow requests with their likely cause.
 
 use super::*;
 use oxkeeper_replica::flow::Wait;

@@ -1,5 +1,6 @@
-//! A reactor's part in a reload: it brings its connections to rest, tells what the next program
-//! needs of them, and takes over those of the previous one.
+//! The reactor's side of a reload, which replaces the server binary without disconnecting clients.
+//! Before the exec, it quiesces its connections and exports their sockets and buffers. After the
+//! exec, it adopts the inherited connections.
 
 use super::*;
 use crate::clients::tasks::{ReloadStep, Unfinished};
@@ -14,13 +15,13 @@ pub struct Socket {
     pub number: RawFd,
     pub peer: SocketAddr,
     pub begun_ms: u64,
-    /// Whether it reads requests without TLS, so that another program can go on with it.
+    /// Whether it can survive a reload: it is plaintext and still reads requests.
     pub may_be_carried: bool,
     /// Whether this server has begun to close it.
     pub is_ending: bool,
 }
 
-/// A connection of the previous program, for which the front has a slot already.
+/// An inherited connection that already has a slot in the front.
 pub struct Adopted {
     pub slot: u32,
     pub accepted: Accepted,
@@ -31,7 +32,7 @@ pub struct Adopted {
 }
 
 impl Reactor {
-    /// Takes a step of a reload, which may be repeated, and returns what is still under way.
+    /// Performs an idempotent reload step, and returns the work that is still in progress.
     pub(super) fn take_reload_step(&mut self, front: &mut Front, step: ReloadStep) -> Unfinished {
         let is_accepting = step == ReloadStep::Resume;
         if std::mem::replace(&mut self.is_accepting, is_accepting) != is_accepting {
@@ -62,8 +63,8 @@ impl Reactor {
             if !connection.stream.is_protected() || !connection.phase.reads_requests() {
                 continue;
             }
-            // A TLS connection cannot be carried. It is ended at a moment when it has neither an
-            // open nor an unread request, or, once nothing is read, no open one.
+            // TLS state cannot survive the exec. Close the connection when it has no outstanding or
+            // unread request; once reading has stopped, only outstanding requests count.
             unfinished.tls = true;
             let has_unread = connection.is_readable || !connection.input.is_empty();
             if front.is_answered(slot) && !is_logging_in && (self.is_quiesced || !has_unread) {
@@ -74,8 +75,8 @@ impl Reactor {
         unfinished
     }
 
-    /// Returns whether a connection is read although others are not: a login cannot be carried
-    /// over a reload, so it has to end before.
+    /// Returns whether a connection is still read while reading is paused. A SASL exchange cannot
+    /// survive a reload, so it must finish first.
     #[cold]
     pub(super) fn lets_finish(&self, front: &Front, slot: u32) -> bool {
         !self.services.is_leaving() && front.is_logging_in(slot)
@@ -97,7 +98,7 @@ impl Reactor {
 
     pub fn socket(&self, slot: u32) -> Option<Socket> {
         // No `..`, so that the compiler flags a new field. `copy_buffers` transfers the input. The
-        // other ignored fields start afresh, or belong to phases that are not carried.
+        // other ignored fields start afresh, or belong to phases that are not preserved.
         let Connection {
             stream,
             peer,
@@ -147,8 +148,8 @@ impl Reactor {
         })
     }
 
-    /// Takes over the connections of the previous program, before the reactor runs. New ones wait
-    /// in the backlog until [`ReloadStep::Resume`].
+    /// Takes over the connections of the previous binary, before the reactor runs. New ones wait in
+    /// the backlog until [`ReloadStep::Resume`].
     pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<Adopted>) {
         self.is_accepting = false;
         for Adopted { slot, accepted, begun_ms, unread, unsent, mut gaps } in connections {

@@ -1,19 +1,21 @@
-//! How a reactor sends the output of its connections. Short output goes first. Long output waits in
-//! a queue, of which each turn sends a part: the kernel needs seconds to copy a herd's replies.
+//! The write path of a client I/O thread. Small responses are sent first. Large ones are queued and
+//! sent round-robin for a bounded time per loop iteration, because the kernel can take seconds to
+//! copy the responses to a thundering herd. Nothing is sent on a connection that the server's lease
+//! from the leader no longer covers.
 
 use super::*;
 use oxkeeper_replica::flow::{Action, Pressure, SendAttempt, Sent};
 
-/// Output of this length is queued.
+/// Output of at least this size is queued.
 pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
-/// The time of a turn for new output, and that for the queue, microseconds.
+/// Time per turn for new output, and again for queued output.
 const SENDING_US: u64 = 3000;
-/// So many connections get their short output in each turn, even on a slow machine.
+/// Minimum number of connections whose small output is sent per turn, even on a slow machine.
 const LEAST_SENT: usize = 16;
 /// Bytes that are sent on one connection before the next one.
 const SHARE_BYTES: usize = 1 << 20;
-/// Bytes that are encrypted at a time while memory is plentiful, and otherwise: one record. What
-/// the socket does not take of them is the connection's own, and no longer shared.
+/// Bytes to encrypt at a time; under memory pressure, one TLS record. Unlike plaintext, unsent
+/// ciphertext cannot be shared between connections.
 const SEALED_BYTES: usize = 256 << 10;
 const LEAST_SEALED_BYTES: usize = 16 << 10;
 
@@ -26,7 +28,7 @@ impl Reactor {
         if self.services.is_leaving() {
             self.dismiss_answered(front);
         }
-        // First the audit log: no client learns of a change that is not in it.
+        // Write the audit log first, so that no client sees a change that is missing from it.
         self.write_audit_lines(front);
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         while let Some(slot) = self.outputs.closes.pop() {
@@ -90,7 +92,7 @@ impl Reactor {
     pub(super) fn send_queued(&mut self, now: Now, front: &mut Front) {
         self.stopwatch.start();
         let until_us = self.stopwatch.now_us + SENDING_US;
-        // A deadline of the lease is for the next turn, which looks at it before it sends.
+        // Stop at a lease deadline. The next turn handles it before sending anything.
         while self.stopwatch.now_us < until_us
             && !front.is_lease_due(|| self.stopwatch.now_us / 1000)
             && let Some(slot) = self.outputs.queue.pop_front()
@@ -105,7 +107,7 @@ impl Reactor {
         }
     }
 
-    /// Counts the output that a connection has left.
+    /// Charges a connection's remaining output to the memory budget.
     #[inline(never)]
     fn leave_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         let Some(connection) = self.connections[slot as usize].as_deref() else { return };
@@ -114,7 +116,7 @@ impl Reactor {
         front.output_waits(now, slot, outlet.output.pending_bytes(), connection.is_blocked);
     }
 
-    /// Has the front review the waiting connections, and carries out its decisions.
+    /// Has the front review the waiting connections, and executes its decisions.
     #[inline(never)]
     pub(super) fn review(&mut self, now: Now, front: &mut Front) {
         front.balance(&mut self.outputs.ledger);
@@ -226,8 +228,8 @@ impl Reactor {
     }
 }
 
-/// Gives an ending connection a deadline, once: from now on its peer must take some bytes within
-/// each `limit_ms`.
+/// Sets the deadline of a closing connection, once. From then on the peer must read some bytes
+/// every `limit_ms`.
 fn add_final_deadline(
     deadlines: &mut Deadlines,
     connection: &mut Connection,

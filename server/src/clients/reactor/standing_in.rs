@@ -1,5 +1,5 @@
-//! How another thread sends a few replies in place of a reactor that sleeps. That saves a wake-up
-//! on the way of a single write.
+//! Lets the thread that applied a transaction send the reply itself while the connection's reactor
+//! is asleep. This saves one thread wake-up in the latency of a single write.
 
 use super::Reactor;
 use crate::clients::deadlines::earlier;
@@ -10,17 +10,16 @@ use oxkeeper_replica::inbox::Item;
 use oxkeeper_replica::request::Now;
 
 impl Reactor {
-    /// Does the work of this reactor's thread. It waits for no lock of the reactor, since the
-    /// caller may be in a turn of another one. Returns false if the thread has to be woken after
-    /// all.
+    /// Sends the pending replies from the calling thread. It only try-locks, because the caller may
+    /// hold another reactor. Returns false if the reactor must be woken after all.
     pub(super) fn stand_in(
         &mut self,
         now: Now,
         handle: &ReactorHandle,
         max_replies: usize,
     ) -> bool {
-        // The thread may have woken, worked and be about to sleep again since the caller looked.
-        // Then it would miss what is left to it here, but it will look at the inbox.
+        // The reactor may have woken since the caller checked, and be about to sleep again. It
+        // would then miss work that is left over here, whereas it always checks its inbox.
         if !handle.wakeup.is_asleep() {
             return false;
         }
@@ -42,7 +41,7 @@ impl Reactor {
         self.may_sleep_on(&mut front)
     }
 
-    /// Returns whether the thread can go on sleeping.
+    /// Returns whether the thread can continue sleeping.
     fn may_sleep_on(&self, front: &mut Front) -> bool {
         let has_earlier_deadline = earlier(self.deadlines.next_ms(), front.next_timer_ms())
             .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));

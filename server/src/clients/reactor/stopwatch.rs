@@ -1,8 +1,8 @@
-//! Measures the processor time that a reactor spends for each connection.
+//! Measures the CPU time that a client I/O thread spends on each connection.
 //!
-//! The thread's own clock takes a system call, so short times are measured by the monotonic clock.
-//! A long one may include a wait for a lock or for a processor, which is no client's fault. The
-//! thread's clock then says how much of it was work.
+//! Reading the thread's CPU clock takes a system call, so short intervals use the monotonic clock.
+//! A long interval may include lock waits or preemption, which should not be charged to the client,
+//! so it is capped by the CPU clock.
 
 use crate::system::clock;
 use rustix::time::{ClockId, clock_gettime};
@@ -16,7 +16,7 @@ const MARK_INTERVAL_US: u64 = 2000;
 pub struct Stopwatch {
     /// The last reading of the monotonic clock.
     pub now_us: u64,
-    /// Whether another thread stands in for the reactor. Its clock says nothing about ours.
+    /// Whether another thread is running the reactor, in which case the CPU clock is the wrong one.
     pub is_borrowed: bool,
     /// When the thread's clock was read last.
     marked_us: u64,
@@ -34,7 +34,7 @@ impl Stopwatch {
         }
     }
 
-    /// Returns the processor time of a lap in microseconds, and begins the next one.
+    /// Returns the CPU time of a lap in microseconds, and begins the next one.
     #[inline]
     pub fn lap(&mut self) -> u64 {
         let begun_us = std::mem::replace(&mut self.now_us, clock::now_us());

@@ -1,4 +1,6 @@
-//! How the transaction writer leaves a lost log, or waits until it can begin a new one.
+//! Stops appends to a transaction log that was deleted or replaced while the server ran. The writer
+//! rolls to a new file, or waits until it can create one, so that it does not keep acknowledging
+//! writes that a restart would lose.
 
 use super::{TransactionWriter, die};
 use crate::system::locks::unpoisoned;
@@ -21,7 +23,7 @@ impl TransactionWriter {
         may_append
     }
 
-    /// Returns whether it was requested.
+    /// Rolls the log if a repair has asked for it, and returns whether it did.
     pub(super) fn roll_if_requested(&mut self) -> bool {
         let gate = &self.dispatcher.services.log_gate;
         if !gate.must_roll() {
@@ -37,7 +39,8 @@ impl TransactionWriter {
     #[inline]
     fn is_blocked(&mut self) -> bool {
         let services = &self.dispatcher.services;
-        // A failure to create the next log would end the process, and with it the only copy.
+        // Failing to create the next log would exit the process, which may hold the only copy of
+        // the data.
         services.log_gate.is_held()
             || (self.ledger.log().current_bytes() == 0 && !services.config.log_dir().exists())
     }

@@ -1,9 +1,9 @@
-//! How the transaction writer stands still for a reload, and closes the log.
+//! Pauses the transaction log writer for a reload or a repair, and closes the log before an exec.
 //!
-//! A member may have applied transactions that its own log lacks, so the writer's queue has to
-//! reach the disk after the core has stopped. But the writer usually needs the core after each
-//! batch. It therefore first waits at a place where it needs no lock, and then writes the rest
-//! without telling the core.
+//! An ensemble member can apply transactions before its own log has them, so a reload must flush
+//! the writer's queue after locking the core. But the writer normally locks the core after each
+//! batch. To avoid a deadlock, it first parks at a point where it needs no lock, and on request
+//! flushes the queue without notifying the core.
 
 use super::{SnapshotPace, TransactionWriter, die};
 use crate::dispatch::dispatcher::Dispatcher;
@@ -15,16 +15,16 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// A transaction writer that waits. It goes on when this is dropped.
+/// A guard that keeps the transaction writer paused until it is dropped.
 pub struct PausedWriter {
-    /// What a start would replay.
+    /// What a restart would have to replay.
     pub backlog: Backlog,
     orders: Sender<()>,
     closed: Receiver<bool>,
 }
 
 impl PausedWriter {
-    /// Returns `None` if the writer does not finish its present work within the limit.
+    /// Returns `None` if the writer does not finish its current work within the limit.
     pub fn wait_for(dispatcher: &Dispatcher, limit: Duration) -> Option<Self> {
         let ((tell_paused, paused), (orders, ordered), (tell_closed, closed)) =
             (channel(), channel(), channel());
@@ -33,8 +33,8 @@ impl PausedWriter {
         Some(Self { backlog: paused.recv_timeout(limit).ok()?, orders, closed })
     }
 
-    /// Has the rest of the queue written and the log closed. The caller holds the core. Returns
-    /// false if that is impossible now, or takes longer than the limit.
+    /// Flushes the writer's queue and closes the log. The caller holds the core lock. Returns false
+    /// if that is currently impossible or times out.
     pub fn close_log(&self, limit: Duration) -> bool {
         self.orders.send(()).is_ok() && self.closed.recv_timeout(limit) == Ok(true)
     }

@@ -1,9 +1,10 @@
-//! The extra snapshot after a start with `oxkeeper.compatibleWith`.
+//! Schedules one extra snapshot when `oxkeeper.compatibleWith` is set, so that a rollback to an
+//! older ZooKeeper works.
 //!
-//! Files from before the option was set may be unreadable for the older ZooKeeper. It loads the
-//! newest snapshot, and then decodes the whole log file that contains that snapshot's zxid. A
-//! start begins a new log file, so a snapshot at or after the first transaction in that file puts
-//! all earlier files out of its reach.
+//! That version may be unable to parse files written before the option was set. It loads the newest
+//! snapshot, then decodes the whole log file that contains the snapshot's zxid. Every startup
+//! begins a new log file, so a snapshot at or after that file's first transaction ensures that no
+//! earlier file is read.
 
 use oxkeeper_proto::Zxid;
 

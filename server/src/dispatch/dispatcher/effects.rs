@@ -1,8 +1,8 @@
-//! Carries out the core's outputs: hands them to the queues of the threads, the links and the
-//! inboxes of the fronts.
+//! Routes the outputs of the replication state machine (`Core`) to the queues of the transaction
+//! log, the quorum connections and the client I/O threads.
 //!
-//! This happens under the core's lock, so that each of them keeps the core's order. Whatever may
-//! take longer is left for [`AfterUnlock`].
+//! This runs under the core lock, so that every queue sees the outputs in order. Slower work, such
+//! as socket writes and wake-ups, is collected in [`AfterUnlock`].
 
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
@@ -38,9 +38,9 @@ pub struct CoreEffects<'a> {
 /// What remains to be done without the core's lock.
 #[derive(Default)]
 pub struct AfterUnlock {
-    /// The inputs are those of a reactor, whose clients wait while it works for others.
+    /// The caller is a reactor, so any extra work delays its clients.
     pub is_reactor: bool,
-    /// The core has work left for the thread that ticks.
+    /// The core has deferred work for the maintenance thread.
     pub has_work_left: bool,
     /// The transaction writer has new work.
     pub wakes_log: bool,

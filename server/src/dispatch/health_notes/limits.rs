@@ -1,4 +1,5 @@
-//! What the threads note about limits: the last look at the resources, and long frames.
+//! Observations for the health checks that warn before a limit is reached: the latest disk, file
+//! descriptor and memory usage, and recent requests or responses close to `jute.maxbuffer`.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_kernel::resources::{Disk, Share};
@@ -6,12 +7,12 @@ use oxkeeper_replica::front::LongFrame;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-/// A long frame is a finding for this long.
+/// How long a large request or response stays reported.
 const FRAME_LASTS_MS: u64 = 600_000;
-/// Bound on remembered frames. The shortest one makes room for another.
+/// Limit on remembered frames. The shortest one makes room for another.
 const MOST_FRAMES: usize = 32;
 
-/// What the process has used of the limits of its machine.
+/// Usage of operating system resources.
 #[derive(Clone, Default)]
 pub struct Resources {
     /// Each file system with data, and a directory on it.

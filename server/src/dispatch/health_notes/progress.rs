@@ -1,10 +1,10 @@
-//! Whether this process runs, and whether its writes advance. The thread for maintenance looks at
-//! both twenty times a second, so that a write pays nothing for it.
+//! Detects process pauses and stalled writes for the health checks. The maintenance thread samples
+//! both twenty times a second, which keeps this bookkeeping off the write path.
 
 use oxkeeper_proto::Zxid;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A look that comes so long after the last one shows that the process was paused.
+/// A longer gap between two samples means that the process was paused.
 const PAUSE_MS: u64 = 1_000;
 
 /// Since when this process has run without a pause, such as by SIGSTOP or of its virtual machine.
@@ -19,7 +19,7 @@ impl Awake {
         Self { since_ms: now_ms.into(), looked_ms: now_ms.into(), is_asleep: false.into() }
     }
 
-    /// Notes that the thread which looks has woken up.
+    /// Records that the sampling thread has woken up.
     pub fn wake(&self, now_ms: u64) {
         if self.is_late(now_ms) {
             self.since_ms.store(now_ms, Ordering::SeqCst);
@@ -28,14 +28,14 @@ impl Awake {
         self.is_asleep.store(false, Ordering::SeqCst);
     }
 
-    /// Notes that it sleeps until its next look.
+    /// Records that the sampling thread is going to sleep.
     pub fn fall_asleep(&self) {
         self.is_asleep.store(true, Ordering::SeqCst);
     }
 
-    /// After a pause, another thread may ask before that one has woken up. Then it has overslept.
-    /// If it is late because it waits for a lock or for the server's log, the process does run, and
-    /// what holds the thread up must not be hidden.
+    /// Returns when the last pause ended. Another thread may ask before the sampling thread has
+    /// woken from it, so oversleeping counts as a pause. Being late while awake does not: the
+    /// thread is then blocked on a lock or on logging, and that stall must be reported.
     pub fn since_ms(&self, now_ms: u64) -> u64 {
         match self.is_asleep.load(Ordering::SeqCst) && self.is_late(now_ms) {
             true => now_ms,
@@ -48,13 +48,13 @@ impl Awake {
     }
 }
 
-/// The commits as they were at the last look.
+/// Commit progress at the last sample.
 #[derive(Default)]
 pub(super) struct Commits {
     last: Zxid,
     /// When `last` was first seen.
     advanced_ms: u64,
-    /// When a proposal behind it was first seen.
+    /// When a later proposal was first seen.
     proposed_ms: Option<u64>,
 }
 

@@ -1,7 +1,9 @@
-//! Decides which identities a new configuration denies.
+//! Revalidates authenticated connections after a reload, and decides which the new configuration no
+//! longer accepts.
 //!
-//! A connection proves an identity once and keeps it. Everything else about rights, such as
-//! `skipACL`, is looked up for each request and needs nothing here.
+//! A connection authenticates once and keeps its identities, so a changed password or superuser
+//! would otherwise not affect it. Settings that are evaluated per request, such as `skipACL`, need
+//! no handling here.
 
 use super::parcel;
 use crate::sasl::LoginBook;
@@ -12,7 +14,7 @@ use oxkeeper_replica::reload::Connection;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Describes the rules by which these connections were admitted.
+/// Serialises the authentication settings under which these connections were accepted.
 pub fn terms(
     config: &ServerConfig,
     schemes: &Schemes,
@@ -32,7 +34,7 @@ fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
         "super_digest": access.super_digest.as_ref().map(|digest| digest.reveal()),
         "has_sasl_provider": security.providers.sasl,
         "enforced": security.enforced_schemes,
-        // No session has this id.
+        // A fingerprint of the secret: the password for an id that no session has.
         "session_secret": parcel::to_text(&schemes.session_password(SessionId::NONE)),
     })
 }
@@ -41,7 +43,7 @@ fn ids_of<'a>(scheme: &'a str, identities: &'a [Identity]) -> impl Iterator<Item
     identities.iter().filter(move |identity| &*identity.scheme == scheme).map(|it| &*it.id)
 }
 
-/// Compares the terms of the previous program with this one's.
+/// Compares the authentication settings from before and after the reload.
 pub struct Judge<'a> {
     schemes: &'a Schemes,
     before: &'a Value,
@@ -59,8 +61,8 @@ impl<'a> Judge<'a> {
         Self { schemes, before, now: options(config, schemes), logins: book.judge(&before["sasl"]) }
     }
 
-    /// Returns why a connection with a session has to be closed, if it has to. `is_login_over`:
-    /// its SASL exchange has ended, well or not.
+    /// Returns the reason to close a session's connection, if any. `is_login_over` means that its
+    /// SASL exchange has finished, successfully or not.
     pub fn objection(&self, identities: &[Identity], is_login_over: bool) -> Option<&'static str> {
         let has_changed = |name: &str| self.before[name] != self.now[name];
         if has_changed("session_secret") {

@@ -1,8 +1,9 @@
-//! Both ends of the socket over which `oxkeeper reload` learns whether a process can be reloaded,
-//! and what has become of the reload.
+//! The control socket between the `oxkeeper reload` command and the server, with both sides of its
+//! protocol.
 //!
-//! The server greets a caller with one line. After the next reload that begins, it writes the
-//! caller's exit code on a line of its own, then the text to print, and closes the connection.
+//! The server sends a greeting line, which tells the command that SIGUSR2 is safe to send. After
+//! the next reload attempt, the server sends an exit code on one line, then the text to print, and
+//! closes the connection.
 
 use super::Refusal;
 use crate::system::locks::unpoisoned;
@@ -17,9 +18,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const GREETING: &str = "ready for SIGUSR2\n";
-/// Begins the line of a result that names the binary.
+/// Prefix of the result line that names the binary. The command parses it, also across versions.
 const RUNNING: &str = "The server runs ";
-/// Bound on the callers that wait. A new one replaces the oldest.
+/// Limit on the callers that wait. A new one replaces the oldest.
 const MOST_WAITING: usize = 32;
 /// Pause after a failed accept or call.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -29,7 +30,7 @@ const EXIT_RESTART: u8 = 3;
 const EXIT_NO_PROCESS: u8 = 4;
 const EXIT_NO_RESULT: u8 = 5;
 
-/// What has become of a reload.
+/// The result of a reload.
 #[derive(Debug)]
 pub struct Outcome {
     /// The exit code of `oxkeeper reload`: 0 if it is done.
@@ -39,7 +40,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The outcome that the new program reports. `failure` is why it does not serve as before.
+    /// The outcome that the new binary reports. `failure` is why it does not serve as before.
     pub(super) fn replaced(
         failure: Option<&str>,
         pause_ms: u64,
@@ -87,7 +88,7 @@ fn this_binary() -> String {
     format!("Oxkeeper {} from {}", oxkeeper_monitor::version::OXKEEPER, path.display())
 }
 
-/// The server's end.
+/// The server's side of the control socket.
 pub struct Callers {
     /// `None` if the system has no such sockets. The signal may still work.
     listener: Option<Arc<UnixListener>>,
@@ -95,7 +96,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Greets callers from now on. `inherited` are an earlier program's socket and callers.
+    /// Greets callers from now on. `inherited` are the previous binary's socket and callers.
     pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();
         let listener = listener.or_else(|| exec::listen_for_callers().ok()).map(Arc::new);
@@ -108,12 +109,12 @@ impl Callers {
         Self { listener, waiting }
     }
 
-    /// Returns the callers for whom a reload that begins now counts.
+    /// Takes the callers that will get the result of a reload starting now.
     pub fn take_waiting(&self) -> Vec<UnixStream> {
         std::mem::take(&mut self.lock())
     }
 
-    /// Returns those who have called since. Nobody is greeted while they are locked.
+    /// Locks the list of callers that connected since then, which also blocks new greetings.
     pub fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
         unpoisoned(self.waiting.lock())
     }
@@ -155,8 +156,8 @@ pub fn tell(callers: Vec<UnixStream>, outcome: &Outcome) {
     }
 }
 
-/// Reloads the server with this process id, and waits for the outcome. With `only_asks`, it only
-/// finds out whether the process knows how. A process that does not is sent no signal.
+/// Reloads the server with this process id and waits for the result. With `only_asks`, only checks
+/// that it supports reloads. A process that does not is never signalled.
 pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome {
     let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
         return Outcome::no_process(format!("Invalid process id: {process}"));

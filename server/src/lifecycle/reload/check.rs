@@ -1,8 +1,9 @@
-//! Runs the new program as a child, which says whether it could take over.
+//! The pre-reload check: runs the new binary as a child process to verify that it could take over,
+//! because a failure after the exec cannot be undone.
 //!
-//! The child gets the arguments of the start, and a question on standard input. It makes the checks
-//! of a start, writes no file, and prints its verdict. Question and verdict are JSON, to which
-//! later releases may only add.
+//! The child gets the server's original arguments, and a description of the running server on
+//! standard input. It runs the startup checks without writing any file, and prints its verdict.
+//! Both messages are JSON, and later releases may only add fields.
 
 use super::origin::{CHECK_FLAG, Program, cannot_run};
 use super::{Orders, Refusal, ensemble, parcel, ports};
@@ -26,17 +27,17 @@ use std::path::Path;
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Begins the line with the verdict.
+/// Prefix of the output line that holds the verdict.
 const MARK: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
 const LIMIT: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(2);
 const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
-/// So much of the output of a program without a verdict is quoted.
+/// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
 
-/// Returns the question of a running server. `content` is its zoo.cfg as it is now, and `held` are
-/// its listening sockets. `members` may differ from those of its start after a reconfiguration.
+/// Builds the child's input. `content` is the current zoo.cfg, `held` are the listening sockets,
+/// and `members` is the active membership, which a reconfiguration may have changed.
 pub fn question(
     config: &ServerConfig,
     members: &Config,
@@ -56,7 +57,8 @@ pub fn question(
     })
 }
 
-/// Describes what only a restart can change.
+/// Lists the settings that only a restart can change. The labels are compared across versions, so
+/// they must not be reworded.
 fn fixed(config: &ServerConfig) -> Value {
     let real = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
     let my_id = config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0.to_string());
@@ -68,7 +70,7 @@ fn fixed(config: &ServerConfig) -> Value {
     ])
 }
 
-/// Has the program answer the question.
+/// Runs the new binary's check on this input.
 pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
     let broken =
         |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
@@ -86,7 +88,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     let mut child = spawned.map_err(|error| cannot_run(program.path, &error))?;
     let ended = wait(&mut child, &output, orders);
     if ended.is_err() {
-        // The group has the children of a script, too.
+        // Kill the whole group, in case the binary is a wrapper script.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         let _ = child.wait();
     }
@@ -104,8 +106,8 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     })
 }
 
-/// Returns how the child has ended, if that is known. The error is what is wrong with it, or `None`
-/// if the server has to stop.
+/// Waits for the child and returns its exit status, if known. The error describes its misbehaviour,
+/// or is `None` if the server is shutting down.
 fn wait(
     child: &mut Child,
     output: &File,
@@ -138,9 +140,9 @@ fn wait(
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Refusal(Refusal),
-    /// It is Oxkeeper 0.1.0, which knows no reloads.
+    /// The binary is Oxkeeper 0.1.0, which does not support reloads.
     Earlier,
-    /// What the child has done instead of giving one.
+    /// The child printed no verdict. The text describes what happened instead.
     None(String),
 }
 
@@ -154,7 +156,7 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
         Some(_) => return Err(Verdict::Refusal(Refusal::Restart(reason()))),
         None => {}
     }
-    // The second is its answer under the name of the container's script.
+    // 0.1.0 prints the second form when it is invoked as the container's `zkServer.sh`.
     let usages =
         [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
     if usages.iter().any(|usage| output.starts_with(usage)) {
@@ -168,7 +170,7 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
     )))
 }
 
-/// The child's part: reads the question, and prints the verdict.
+/// The child's entry point: reads the input and prints the verdict.
 pub fn answer(request: Request) {
     let question = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
     let verdict = match judge(request, &question) {
@@ -187,7 +189,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     if question["are_files_verified"] != true {
         verify_files(question).map_err(Refusal::Broken)?;
     }
-    // What would keep a start from working comes first: a restart is no remedy then.
+    // Report startup errors first, because the refusals below recommend a restart.
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
     if !version("state").is_some_and(reload::understands)
@@ -225,7 +227,8 @@ fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
     let mut held: Vec<(String, SocketAddr)> =
         parcel::list(&question["ports"]).iter().filter_map(port).collect();
-    // A member starts without its AdminServer if need be. One that has it must not lose it so.
+    // An ensemble member can start without its AdminServer, but a reload must not lose a working
+    // one.
     let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);
     config.check_directories().map_err(|error| error.message)?;
     check_audit_file(config)?;

@@ -1,7 +1,8 @@
-//! Closes each connection at its deadline while no reactor runs (`told-before-expiry`).
+//! Disconnects clients before their sessions can expire while a reload has all client I/O stopped
+//! (`told-before-expiry`). Otherwise a client could believe that it still holds a lock.
 //!
-//! Both programs have a thread for that. A table of sockets and deadlines precedes the state in
-//! its file, so that the new program can start its thread before it reads the rest.
+//! A watchdog thread does this both before and after the exec. The state file begins with a table
+//! of sockets and deadlines, so that the new binary can start its watchdog before parsing the rest.
 
 use super::parcel;
 use crate::system::clock;
@@ -37,7 +38,7 @@ impl Table {
         self.0.iter().try_for_each(|row| out.write_all(&parcel::encode_socket(row.0, row.1)))
     }
 
-    /// Reads up to the state. Oxkeeper 0.2.0 writes no table.
+    /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
     pub fn read(mut file: &File) -> io::Result<Option<Self>> {
         let (mut head, mut rows) = ([[0; 8]; 2], Vec::new());
         file.read_exact(head.as_flattened_mut())?;
@@ -47,7 +48,7 @@ impl Table {
     }
 }
 
-/// Tells a client that its connection ends, without destroying replies that are on their way.
+/// Half-closes a connection, so that replies in flight still arrive.
 pub fn end_output(socket: impl AsFd) {
     // It fails only if the connection has ended.
     let _ = shutdown(socket, Shutdown::Write);
@@ -66,7 +67,7 @@ fn enforce(sockets: &[(impl AsFd, u64)], stop: &Receiver<()>) {
     }
 }
 
-/// Enforces deadlines in the old program, while `work` runs.
+/// Enforces deadlines in the old binary, while `work` runs.
 pub fn during<T>(sockets: &[(impl AsFd + Sync, u64)], work: impl FnOnce() -> T) -> io::Result<T> {
     thread::scope(|scope| {
         let (_running, stop) = channel();
@@ -76,7 +77,7 @@ pub fn during<T>(sockets: &[(impl AsFd + Sync, u64)], work: impl FnOnce() -> T) 
     })
 }
 
-/// The inherited sockets in the new program, whose deadlines are being enforced.
+/// The inherited sockets in the new binary, whose deadlines are being enforced.
 pub struct GuardedSockets {
     sockets: Arc<Vec<(TcpStream, u64)>>,
     running: Sender<()>,

@@ -1,5 +1,5 @@
-//! The part of the check that concerns a member: could the new process bind its election port, and
-//! join the leader?
+//! The pre-reload checks for an ensemble member: with the new configuration, it must be able to
+//! bind its election port, and to connect and authenticate to the leader.
 
 use super::parcel;
 use super::ports::{self, Wanted};
@@ -16,7 +16,7 @@ fn addresses(members: &Config, sid: Sid) -> &[MemberAddress] {
     members.members.get(&sid).map_or(&[], |member| &member.addresses)
 }
 
-/// Returns the hosts and ports on which this member takes votes under `members`.
+/// Returns this server's election addresses under `members`.
 pub fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(String, u16)> {
     let port = |own: &MemberAddress| {
         let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };

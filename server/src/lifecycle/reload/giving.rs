@@ -1,5 +1,6 @@
-//! The old program's steps: it has the new one checked, decides whether the clients bear the pause,
-//! leaves the leadership to another member, brings the clients to rest, and calls `execve`.
+//! The first half of a reload, in the old binary. It verifies the data files and the new binary,
+//! checks that all sessions can survive the estimated pause, transfers leadership if necessary,
+//! quiesces the clients and calls `execve`. If any step fails, the server resumes unchanged.
 
 mod transfer;
 
@@ -39,25 +40,25 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
-/// How often a busy server tries. Members that are reloaded at the same time get in each other's
-/// way, and the alternative is a restart.
+/// Attempts before a busy server refuses. Concurrent reloads of several servers interfere with each
+/// other, and the alternative is a restart.
 const ROUNDS: usize = 3;
 /// Limit for a thread that should answer at once.
 const THREAD_LIMIT: Duration = Duration::from_secs(10);
-/// Limit for an election or a hand-over, and for the return of members that the quorum lacks.
+/// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
 const ENSEMBLE_LIMIT: Duration = Duration::from_secs(3);
 const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
-/// Limit for logins and four-letter words. Meanwhile only new connections wait.
+/// Timeout for SASL exchanges and four-letter commands. Only new connections wait meanwhile.
 const LOGINS_LIMIT: Duration = Duration::from_secs(2);
-/// The same for requests over HTTP and for busy clients with TLS, which may never come to rest.
+/// Timeout for HTTP requests and busy TLS clients, which may never become idle.
 const STRAGGLERS_LIMIT: Duration = Duration::from_millis(500);
 /// How long all clients wait for connections that would otherwise be closed.
 const COURTESY: Duration = Duration::from_millis(100);
-/// Bounds on the wait for requests in flight, milliseconds. Between them it is what the sessions
-/// bear beyond the estimated pause.
+/// Minimum and maximum wait for outstanding requests. Within this range, the wait is whatever the
+/// session timeouts allow beyond the estimated pause.
 const QUIESCING_MS: (u64, u64) = (200, 3000);
 
-/// The running server, as far as a reload needs it.
+/// The parts of the running server that a reload needs.
 pub struct Running {
     pub dispatcher: Arc<Dispatcher>,
     pub tasks: Tasks,
@@ -71,7 +72,7 @@ pub struct Running {
     pub files: SharedFileGuard,
 }
 
-/// Returns only if the server goes on as it was.
+/// Performs the reload. Returns only if it is refused, in which case the server keeps running.
 pub fn hand_over(
     reloader: &Reloader,
     server: &Running,
@@ -114,11 +115,11 @@ pub fn hand_over(
     exec.round(&mut before, orders)
 }
 
-/// What the server has had since the reload began. The result is measured against it.
+/// The baseline for the reported result, accumulated from the start of the reload.
 #[derive(Default)]
 struct Before {
     was_serving: bool,
-    /// The connections with a session. Those that are not carried count as closed.
+    /// The connections with a session. Those that are not preserved count as closed.
     clients: BTreeSet<ConnId>,
 }
 
@@ -141,7 +142,7 @@ fn nap(orders: &mut Orders, time: Duration) -> Result<(), Refusal> {
     orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
 }
 
-/// Returns whether it came true within the limit.
+/// Polls a condition, and returns whether it became true before the timeout.
 fn wait_until(
     orders: &mut Orders,
     (limit, interval): (Duration, Duration),
@@ -157,7 +158,7 @@ fn wait_until(
     Ok(true)
 }
 
-/// Reads zoo.cfg once for the check and the new program, so that both see the same.
+/// Reads zoo.cfg once for the check and the new binary, so that both see the same.
 fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal> {
     let Some(path) = &config.config_file else { return Ok(None) };
     let shown = path.display();
@@ -178,7 +179,7 @@ impl Running {
         all.filter_map(|(option, port)| port.map(|(number, at)| (option, number, at))).collect()
     }
 
-    /// Has all reactors take a step.
+    /// Runs a step on all reactors. Returns `None` if one does not respond.
     pub(super) fn step(&self, step: ReloadStep) -> Option<Unfinished> {
         let (report, reports) = mpsc::channel();
         let push = |tasks: &Arc<oxkeeper_net::Queue<_>>| {
@@ -193,14 +194,14 @@ impl Running {
         })
     }
 
-    /// Returns the session that bears the shortest pause.
+    /// Returns the session that tolerates the shortest pause.
     fn tolerance(&self) -> Option<Tolerance> {
         let dispatcher = &self.dispatcher;
         let of_front = |front: &Front| front.tolerance(&dispatcher.core(), &dispatcher.tree());
         dispatcher.reactors.iter().filter_map(|it| of_front(&unpoisoned(it.front.lock()))).min()
     }
 
-    /// Lets an election end during which clients are kept.
+    /// Waits for a running election to finish if clients are still connected.
     fn wait_for_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
         let services = &self.dispatcher.services;
         let is_settled = || {
@@ -302,7 +303,7 @@ fn stuck_log() -> Refusal {
     Refusal::Restart("cannot flush the transaction log: its disk is full or stalled".to_owned())
 }
 
-/// Holds up clients and operators until it is dropped.
+/// A guard that pauses client and HTTP traffic until it is dropped.
 struct Rest<'a> {
     server: &'a Running,
     http: Pause,
@@ -315,7 +316,7 @@ impl Rest<'_> {
             .ok_or_else(|| Refusal::Restart("a client I/O thread is stalled".to_owned()))
     }
 
-    /// Takes no new connections, and lets finish what cannot be carried.
+    /// Stops accepting connections, and waits for work that cannot survive the exec.
     fn settle(&self, before: &mut Before, orders: &mut Orders) -> Result<(), Refusal> {
         let (services, begun) = (&self.server.dispatcher.services, Instant::now());
         self.server
@@ -347,7 +348,7 @@ impl Drop for Rest<'_> {
     }
 }
 
-/// A program and a configuration that have been checked.
+/// A binary and a configuration that have passed the pre-reload check.
 struct Exec<'a> {
     reloader: &'a Reloader,
     server: &'a Running,
@@ -362,7 +363,7 @@ struct Exec<'a> {
 }
 
 impl Exec<'_> {
-    /// Takes all steps behind the check. Afterwards the clients are served again.
+    /// Makes one reload attempt. If it returns, clients are being served again.
     fn round(&self, before: &mut Before, orders: &mut Orders) -> Result<Infallible, Refusal> {
         let server = self.server;
         self.files.ensure(Depth::Quick).map_err(unusable_files)?;
@@ -406,7 +407,7 @@ impl Exec<'_> {
         }
     }
 
-    /// Has the new program connect to the leader. That comes after a leadership transfer, because
+    /// Has the new binary connect to the leader. That comes after a leadership transfer, because
     /// only a leader's quorum port is open.
     fn check_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
         let dispatcher = &self.server.dispatcher;

@@ -1,23 +1,24 @@
-//! SIGUSR2 replaces the program of the running server, and its clients stay connected.
+//! Reload: on SIGUSR2 the server executes its binary again, picking up a new version or
+//! configuration while its clients stay connected.
 //!
-//! The old program stops no thread. It brings the clients to rest, takes all locks, and calls
-//! `execve`. Whatever fails before that only releases the locks again. `docs/internals/reload.md`
-//! has the reasons.
+//! The old binary stops no thread. It quiesces the clients, takes all locks and calls `execve`, so
+//! recovering from an earlier failure only means releasing the locks. The new binary inherits the
+//! sockets and session state, and loads the tree from disk. See `docs/internals/reload.md`.
 //!
 //! | module | content |
 //! |---|---|
-//! | `origin` | how this process was started, and the program that is now at that path |
-//! | `orders` | the signals, none of which is lost |
-//! | `callers` | both ends of the socket over which `oxkeeper reload` learns the result |
-//! | `check` | the new program as a child, which says whether it could take over |
-//! | `ensemble` | the part of that check that concerns a member |
-//! | `pause` | how long the clients would wait |
-//! | `giving` | the old program's steps |
-//! | `parcel` | what the server adds to the state of the state machines |
-//! | `deadlines` | closes connections in time while no reactor runs |
-//! | `taking` | the new program's steps |
-//! | `ports` | which listening sockets stay |
-//! | `admission` | which connections the new configuration denies |
+//! | `origin` | the original command line, and the binary to execute |
+//! | `orders` | signal handling across the exec |
+//! | `callers` | the control socket of `oxkeeper reload` |
+//! | `check` | the pre-reload check, which runs the new binary as a child |
+//! | `ensemble` | additional checks for ensemble members |
+//! | `pause` | the estimate of how long clients will wait |
+//! | `giving` | the steps before the exec |
+//! | `parcel` | the process-level state that is passed on |
+//! | `deadlines` | disconnects clients before their sessions can expire |
+//! | `taking` | the steps after the exec |
+//! | `ports` | reuse of listening sockets |
+//! | `admission` | revalidation of authenticated connections |
 
 mod admission;
 mod callers;
@@ -51,18 +52,18 @@ use rustix::time::ClockId;
 use signal_hook::iterator::Signals;
 use std::fmt;
 
-/// Why the old program goes on.
+/// Why a reload was refused.
 #[derive(Debug, PartialEq, Eq)]
 enum Refusal {
-    /// The configuration or the program is wrong, so that a restart would fail, too.
+    /// The configuration or the binary is wrong, so that a restart would fail, too.
     Broken(String),
     /// The files may not hold the state, so that a restart could lose data.
     Files(String),
-    /// Only a restart can do it.
+    /// The change requires a restart.
     Restart(String),
-    /// The server or its ensemble is busy, which may pass.
+    /// The server or the ensemble is busy; a retry may succeed.
     Busy(String),
-    /// The server has been told to end.
+    /// The server is shutting down.
     Stopped,
 }
 
@@ -78,23 +79,23 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// What a process needs for reloads from its beginning to its end.
+/// The reload state that lives as long as the process.
 pub struct Reloader {
     origin: Origin,
     receiver: Receiver,
     callers: Callers,
-    /// When the first program of this process began, by the wall clock.
+    /// The wall clock time at which the process started, before any reload.
     started_ms: i64,
-    /// Caught before the start needs them.
+    /// Shutdown signal handlers that were installed early, after a reload.
     signals: Option<Signals>,
 }
 
 impl Reloader {
-    /// Takes over the signals, and what an earlier program has left. Call this before there is
-    /// another thread.
+    /// Sets up signal handling, and reads the inherited state after a reload. Call it before
+    /// spawning any thread.
     ///
     /// # Errors
-    /// The system refuses a signal or a thread, or the earlier program's state cannot be read.
+    /// A signal handler or thread cannot be set up, or the inherited state is unreadable.
     pub fn begin(origin: Origin) -> Result<(Self, Option<Heritage>), Failure> {
         let blocked = Receiver::block().map_err(Failure::of("cannot set up signal handling"))?;
         let mut heritage = origin.state.map(Heritage::take).transpose()?;
@@ -104,7 +105,7 @@ impl Reloader {
                  a thread dump: {error}"
             );
         }
-        // A SIGTERM may have waited since the exec. It has to stop this server in good order.
+        // A SIGTERM may be pending since the exec. It must cause a graceful shutdown.
         let signals = heritage.is_some().then(signals::catch).transpose()?;
         let receiver = blocked.receive().map_err(Failure::of("cannot set up signal handling"))?;
         let callers = Callers::listen(heritage.as_mut().and_then(Heritage::take_callers));
@@ -115,13 +116,13 @@ impl Reloader {
     /// Catches the signals for one server.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// A signal handler cannot be installed.
     pub fn orders(&mut self) -> Result<Orders, Failure> {
         let signals = self.signals.take().map_or_else(signals::catch, Ok)?;
         self.receiver.orders(signals).map_err(Failure::of("cannot set up signal handling"))
     }
 
-    /// Replaces the program. Returns only if that is refused, and the server then goes on.
+    /// Executes the new binary. Returns only if the reload is refused.
     pub fn reload(&self, server: &Running, orders: &mut Orders) {
         let callers = self.callers.take_waiting();
         service_manager::reloading(

@@ -1,9 +1,9 @@
-//! The signals that stop and reload a server, and how they outlast an exec.
+//! Receives the shutdown and reload signals without losing any across an exec.
 //!
-//! An exec forgets all handlers and what they have noted, and a signal without a handler ends the
-//! process. A signal that all threads block, though, stays pending for the next program. So every
-//! thread blocks them from the beginning, except for one that does nothing but run the handlers.
-//! That thread blocks them too for the moment of the exec.
+//! An exec resets all handlers, and an unhandled signal would kill the process. A signal that every
+//! thread blocks, however, stays pending for the new binary. So all threads block these signals
+//! from the start, except one that only runs the handlers. That thread also blocks them during the
+//! exec.
 
 use oxkeeper_kernel::exec::block_signals;
 use rustix::process::{Signal, getpid, kill_process};
@@ -16,7 +16,7 @@ use std::{io, thread};
 
 const SIGNALS: [i32; 5] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR2];
 
-/// Why a server ends.
+/// The reason for a shutdown.
 #[derive(Clone, Copy)]
 pub enum End {
     Signal(i32),
@@ -28,7 +28,7 @@ pub enum End {
 pub struct Receiver {
     /// Set by SIGUSR2, also while no server runs.
     is_wanted: Arc<AtomicBool>,
-    /// Takes a channel, and blocks the signals from its first message to its end.
+    /// Sends a channel to the signal thread, which blocks signals until that channel is closed.
     holds: mpsc::Sender<mpsc::Receiver<()>>,
 }
 
@@ -53,13 +53,14 @@ impl Receiver {
         Ok(Orders { signals, end: None, is_wanted: self.is_wanted.clone() })
     }
 
-    /// Returns when no handler runs any more.
+    /// Blocks the signals in the signal thread. Once this returns, no handler is running.
     pub fn hold(&self) -> Held {
-        // Without a buffer, a message is sent only when it is received.
+        // On a rendezvous channel, `send` returns only when the thread has received the message.
         let (sender, hold) = sync_channel(0);
         let _ = self.holds.send(hold);
         let _ = sender.send(());
-        // A reload that was asked for during this one is for the next program.
+        // Raise a reload request again that arrived during this reload, so that the new binary gets
+        // it.
         if self.is_wanted.swap(false, Ordering::SeqCst) {
             let _ = kill_process(getpid(), Signal::USR2);
         }
@@ -83,7 +84,7 @@ impl Blocked {
     }
 }
 
-/// What a running server has been told to do.
+/// Pending shutdown, restore and reload requests.
 pub struct Orders {
     signals: Signals,
     end: Option<End>,
@@ -91,12 +92,12 @@ pub struct Orders {
 }
 
 impl Orders {
-    /// Returns what orders a restore by being closed.
+    /// Returns a handle that requests a restore when it is closed.
     pub fn handle(&self) -> Handle {
         self.signals.handle()
     }
 
-    /// Returns why the server has to end, if it has to.
+    /// Returns the pending shutdown request, if any.
     pub fn end(&mut self) -> Option<End> {
         let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
         let restore = self.signals.is_closed().then_some(End::Restore);
@@ -104,7 +105,7 @@ impl Orders {
         self.end
     }
 
-    /// Waits for the end of the server, or for a reload: `None`.
+    /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
     pub fn wait(&mut self) -> Option<End> {
         while self.end().is_none() && !self.is_wanted.swap(false, Ordering::SeqCst) {
             self.end = self.signals.wait().find(|signal| *signal != SIGUSR2).map(End::Signal);

@@ -1,4 +1,6 @@
-//! How this process was started, and the program that is now at the same path.
+//! Remembers the path, arguments and environment that the server was started with, so that a reload
+//! can execute the binary now at that path in the same way. The file is held open from the check to
+//! the exec, so that it cannot be swapped in between.
 
 use super::Refusal;
 use oxkeeper_kernel::exec;
@@ -11,12 +13,12 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The first argument of a program that is only to check whether it could take over. A release
-/// without reloads takes it for an unknown option, and so starts no server.
+/// The first argument for the pre-reload check. A release without reloads rejects it as an unknown
+/// option, and so starts no server.
 pub const CHECK_FLAG: &str = "--check-reload";
-/// Has the descriptor of the state, for the new program.
+/// Passes the state file's descriptor to the new binary.
 const STATE_VARIABLE: &str = "OXKEEPER_RELOAD_STATE";
-/// Has the path by which the first program was started.
+/// Passes the path from which the server was originally started.
 const PATH_VARIABLE: &str = "OXKEEPER_RELOAD_PROGRAM";
 
 pub struct Origin {
@@ -24,13 +26,13 @@ pub struct Origin {
     path: Option<PathBuf>,
     arguments: Vec<OsString>,
     variables: Vec<(OsString, OsString)>,
-    /// The descriptor of the state, if an earlier program has left one.
+    /// The descriptor of the state, if the previous binary has left one.
     pub(super) state: Option<RawFd>,
 }
 
 impl Origin {
     /// Call this before the environment is changed: `KRB5_CONFIG` may get names of descriptors,
-    /// which mean nothing to another program.
+    /// which mean nothing to another binary.
     pub fn of_process() -> Self {
         let state = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
         let started_as = exec::started_as();
@@ -55,12 +57,12 @@ impl Origin {
         self.arguments.get(1).is_some_and(|first| first == CHECK_FLAG)
     }
 
-    /// Whether a script has put the variables of its files on the command line.
+    /// Whether a start script such as `zkServer.sh` built the command line.
     pub(super) fn is_from_script(&self) -> bool {
         self.arguments.iter().any(|word| word.as_encoded_bytes().starts_with(b"org.apache."))
     }
 
-    /// Opens the file that is now at the path of the start.
+    /// Opens the binary that is now at the original path.
     pub(super) fn program(&self) -> Result<Program<'_>, Refusal> {
         let unknown =
             || Refusal::Restart("cannot determine the path of the server binary".to_owned());
@@ -71,7 +73,8 @@ impl Origin {
             let mut magic = [0; 4];
             file.read_exact_at(&mut magic, 0)
                 .map_err(|_| io::Error::other("not an executable file"))?;
-            // A script finds its neighbours by its own path, and so has to be run by that.
+            // A script may locate other files relative to its own path, so it must be run by that
+            // path.
             let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
             let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
             Ok(Program {
@@ -86,7 +89,8 @@ impl Origin {
     }
 }
 
-/// Tells a wrong program from a process that lacks resources, which a restart would give back.
+/// Classifies an exec error: a restart helps if resources are exhausted, but not if the binary is
+/// broken.
 pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
     let reason = format!("cannot execute {}: {error}", program.display());
     match error.raw_os_error() {
@@ -95,7 +99,7 @@ pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
     }
 }
 
-/// A program that is held open, so that the file which was checked is the one that is run.
+/// An executable that is held open, so that the checked file is the one that runs.
 pub struct Program<'a> {
     origin: &'a Origin,
     pub path: &'a Path,
@@ -112,7 +116,7 @@ fn stamp(file: &Metadata) -> Stamp {
 }
 
 impl Program<'_> {
-    /// Returns the command of the start, with [`CHECK_FLAG`] in front.
+    /// Returns the original command line, with [`CHECK_FLAG`] as its first argument.
     pub fn check_command(&self) -> Command {
         let Origin { arguments, variables, .. } = self.origin;
         let mut command = Command::new(&self.runs_as);
@@ -127,7 +131,7 @@ impl Program<'_> {
         !fs::metadata(&self.runs_as).is_ok_and(|file| stamp(&file) == self.stamp)
     }
 
-    /// Makes this the program of the process. Returns only if that fails.
+    /// Calls `execve`. Returns only on failure.
     pub fn replace(&self, state: RawFd, kept: &[RawFd]) -> io::Error {
         let own = [
             (STATE_VARIABLE.into(), state.to_string().into()),

@@ -1,5 +1,6 @@
-//! What the server adds to the state of the state machines: descriptors, and what the new program
-//! compares its configuration with. It is JSON, in the field `extra` of that state.
+//! The process-level state that a reload passes to the new binary: inherited file descriptors, the
+//! checked zoo.cfg and the previous authentication settings. It is stored as JSON in the `extra`
+//! field of the session state that `oxkeeper-replica` exports.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,14 +9,14 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
 
-/// Changes when a program could not do without a new field, or would misread one.
+/// Incremented for incompatible changes: a new required field, or a changed meaning.
 pub const VERSION: u32 = 1;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Parcel {
     /// The zoo.cfg that was checked.
     pub content: Option<Vec<u8>>,
-    /// When the first program of the process began, by the wall clock.
+    /// The wall clock time at which the process started, before any reload.
     pub started_ms: i64,
     /// Since when no request has been read, by the monotonic clock.
     pub paused_ms: u64,
@@ -26,18 +27,18 @@ pub struct Parcel {
     pub locks: Vec<RawFd>,
     /// The socket for `oxkeeper reload`.
     pub listener: Option<RawFd>,
-    /// Those who wait for this reload, and those who wait for the next one.
+    /// The `oxkeeper reload` commands that wait for this reload, and for the next one.
     pub callers: [Vec<RawFd>; 2],
-    /// Connections that are not carried. The new program closes them: the exec would do it with a
+    /// Connections that are not preserved. The new binary closes them: the exec would do it with a
     /// reset, which destroys the last replies.
     pub left: Vec<Left>,
     /// Client connections that were closed since the reload began, including those in `left`.
     pub closed: usize,
-    /// See `admission`.
+    /// The previous authentication settings; see `admission`.
     pub terms: Value,
-    /// The sessions that an operator is ending.
+    /// Pending `endsession` requests.
     pub endings: Value,
-    /// Lines for the result.
+    /// Warnings to append to the result.
     pub remarks: Vec<String>,
     /// The content of `/zookeeper/config`. Oxkeeper 0.2.0 does not pass it.
     pub members: Option<String>,
@@ -119,7 +120,7 @@ impl Parcel {
     }
 }
 
-/// Returns what the server adds to a connection: its descriptor, and when it began.
+/// Encodes a connection's file descriptor and a timestamp.
 pub fn encode_socket(number: RawFd, begun_ms: u64) -> Vec<u8> {
     [&number.to_be_bytes()[..], &begun_ms.to_be_bytes()].concat()
 }

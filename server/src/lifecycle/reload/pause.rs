@@ -1,7 +1,9 @@
-//! Estimates how long the clients of a reload would wait.
+//! Estimates how long a reload will pause clients, so that it can be refused if sessions would be
+//! at risk.
 //!
-//! The pause is mostly that of a start. The usual costs below are those of an optimised program on
-//! the machine of `docs/performance.md`. This process's own start says how its machine compares.
+//! Most of the pause is loading the snapshot and replaying the log. The baseline costs below are
+//! for a release build on the machine of `docs/performance.md`. They are scaled by the speed of
+//! this process's own startup.
 
 use crate::dispatch::log_work::Backlog;
 use oxkeeper_tree::Tree;
@@ -18,11 +20,11 @@ const WATCH_NS: u64 = 1000;
 const START_MS: u64 = 50;
 /// Finding the leader, and catching up with it.
 const JOINING_MS: u64 = 100;
-/// A start that usually takes less time says little about the speed of a long one.
+/// A startup with a lower baseline cost is too short for calibration.
 const LEAST_TELLING_NS: u64 = 50_000_000;
 const LEAST_PERCENT: u64 = 50;
 
-/// What a new program has to load.
+/// What a new binary has to load.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Load {
     pub nodes: u64,
@@ -48,12 +50,12 @@ impl Load {
     }
 }
 
-/// The time that this machine takes for a load, in percent of the usual one.
+/// This machine's loading time as a percentage of the baseline.
 #[derive(Clone, Copy, Debug)]
 pub struct Speed(u64);
 
 impl Speed {
-    /// Measures a recovery, of which `load_of` tells the size.
+    /// Times a recovery, whose size `load_of` returns.
     pub fn of<T, E>(
         recover: impl FnOnce() -> Result<T, E>,
         load_of: impl FnOnce(&T) -> Load,
@@ -73,7 +75,7 @@ impl Speed {
         match load.usual_ns() {
             ..LEAST_TELLING_NS => Self(100),
             usual_ns => {
-                // What every start costs must not be multiplied when the tree grows.
+                // The fixed startup cost must not scale with the tree.
                 let took = took.saturating_sub(Duration::from_millis(START_MS));
                 Self((took.as_nanos() as u64 * 100 / usual_ns).max(LEAST_PERCENT))
             }

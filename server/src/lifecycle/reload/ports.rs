@@ -1,4 +1,6 @@
-//! Which listening sockets a new configuration keeps, and whether its other ports can be bound.
+//! Matches the server's listening sockets to the ports of the new configuration during a reload.
+//! Unchanged ports keep their sockets. New ports are test-bound beforehand, so that a conflict
+//! refuses the reload instead of killing the server.
 
 use crate::lifecycle::listeners::has_plain_port;
 use crate::operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
@@ -14,7 +16,7 @@ pub struct Wanted {
     pub address: SocketAddr,
 }
 
-/// Returns the ports for clients and operators.
+/// Returns the client and admin ports.
 pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
     let at = |host: Option<IpAddr>, port| {
         SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
@@ -34,8 +36,8 @@ pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
 }
 
 impl Wanted {
-    /// Returns whether a socket that listens for this option can be used. Port 0 keeps what its
-    /// option has.
+    /// Returns whether the socket bound for `option` can be reused. Port 0 reuses the socket of the
+    /// same option.
     fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
         let is_same_host = match self.address.ip().is_unspecified() {
             true => {
@@ -64,7 +66,7 @@ pub fn assign(
     mut wanted: Vec<Wanted>,
     mut sockets: Vec<(String, TcpListener)>,
 ) -> Vec<(&'static str, TcpListener)> {
-    // An option that names a port comes before one that happens to have it.
+    // An explicit port number has priority over an ephemeral port that happens to match it.
     wanted.sort_by_key(|wanted| wanted.address.port() == 0);
     let find = |wanted: Wanted| {
         let serves = |(option, socket): &(String, TcpListener)| {
@@ -78,7 +80,7 @@ pub fn assign(
 /// Binds each new port for a moment. `held` are the ports of the running server, by option.
 ///
 /// # Errors
-/// The first port that the new program could not bind, and why.
+/// The first port that the new binary could not bind, and why.
 pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), String> {
     for (at, new) in wanted.iter().enumerate() {
         let Wanted { option, mut address } = *new;
@@ -90,7 +92,7 @@ pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), S
         if held.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
             continue;
         }
-        // The running server is in the way until the exec, so only the address can be tried.
+        // The running server holds this port until the exec, so only the address can be tested.
         if held.iter().any(|(_, bound)| collide(*bound, address)) {
             address.set_port(0);
         }

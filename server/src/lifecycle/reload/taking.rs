@@ -1,5 +1,6 @@
-//! The new program's steps: it takes the descriptors, closes what its configuration denies, keeps
-//! the deadlines while the files are loaded, and gives the connections to its reactors.
+//! The second half of a reload, in the new binary. It takes over the inherited file descriptors,
+//! closes connections that the new configuration rejects, and enforces connection deadlines while
+//! the tree loads. It then passes the connections to the client I/O threads and reports the result.
 
 use super::admission::Judge;
 use super::deadlines::{GuardedSockets, Table, end_output};
@@ -42,20 +43,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
-/// How long new connections wait in the backlog for a member to serve. Later they are told that it
-/// does not.
+/// How long new connections wait in the listen backlog for this server to rejoin. After that they
+/// are accepted, and find it not serving.
 const BACKLOG_LIMIT: Duration = Duration::from_secs(2);
-/// The result waits `initLimit` for that, within these bounds. systemd gives a reload 90 s.
+/// The result waits up to `initLimit` for the rejoin, clamped to this range. systemd allows a
+/// reload 90 s.
 const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
-/// Bound on the input that is discarded before a connection is closed.
+/// Limit on the input that is discarded before a connection is closed.
 const MOST_DISCARDED_BYTES: u64 = 4 << 20;
 
-/// What the previous program has left, until the tree is loaded.
+/// The inherited state and descriptors, held until the tree is loaded.
 pub struct Heritage {
     state: State,
     /// The socket of each connection of the state.
     sockets: GuardedSockets,
-    /// Counts each of them in the limits; `None` if it is closed.
+    /// Each connection's slot in the connection limits; `None` if it was rejected.
     admissions: Vec<Option<Admission>>,
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
@@ -66,7 +68,7 @@ pub struct Heritage {
 /// What is left to do when the reactors have their connections.
 pub struct Taken {
     parcel: Parcel,
-    /// Connections whose output has been ended.
+    /// Connections that have been half-closed.
     closed: Vec<(TcpStream, SessionId, SocketAddr)>,
     kept: Vec<(ConnId, SessionId)>,
     callers: Vec<UnixStream>,
@@ -187,7 +189,7 @@ impl Heritage {
                 Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
             })
         };
-        // The oldest come first, as they did at the limits.
+        // If a connection limit was lowered, the oldest connections stay.
         let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
         order.sort_by_key(|at| begun_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
@@ -257,7 +259,7 @@ impl Installed {
         const TOO_LATE: &str = "the reload took too long for its session timeout";
         let Self { connections, sockets, mut taken } = self;
         let sockets = sockets.release();
-        // Later than the thread's last look at the clock, so whatever it has closed is late.
+        // Read after the watchdog has stopped, so that every socket it closed counts as late.
         let now = clock::now();
         let mut adopted: Vec<Vec<Adopted>> = (0..reactors).map(|_| Vec::new()).collect();
         for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
@@ -272,7 +274,7 @@ impl Installed {
                 continue;
             };
             if is_late {
-                // Its front has it already, so its reactor has to see it end.
+                // The front has already adopted it, so its reactor must observe the close.
                 let _ = socket.shutdown(Shutdown::Both);
                 taken.parcel.closed += 1;
             } else {
@@ -314,7 +316,7 @@ impl Taken {
         self.parcel.closed += 1;
     }
 
-    /// Waits until the server serves, lets new connections in, and tells the result.
+    /// Waits until the server is serving, resumes accepting connections, and reports the result.
     pub fn finish(self, server: &Running, orders: &mut Orders) {
         let Self { parcel, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.release();

@@ -1,4 +1,5 @@
-//! Gathers what the commands of the AdminServer print beside a `ServerView`.
+//! Builds the responses to ZooKeeper's read-only AdminServer commands (`/commands/*`). It adds what
+//! the common `ServerView` lacks: quorum state, system properties and the last snapshot.
 
 use super::*;
 
@@ -9,7 +10,7 @@ impl Attached {
         let quorum = self.quorum();
         let properties =
             if command == AdminCommand::SystemProperties { self.properties() } else { Vec::new() };
-        // Its secrets are masked already. Java shows them.
+        // Its secrets are masked already. ZooKeeper shows them.
         let initial = services
             .config
             .initial_config
@@ -22,7 +23,7 @@ impl Attached {
             }
             let view = AdminView {
                 server,
-                // Java's member shows no ensemble while it elects or is read-only.
+                // ZooKeeper omits the quorum state during an election and in read-only mode.
                 quorum: quorum.as_ref().filter(|_| server.serving && server.mode != Mode::ReadOnly),
                 initial_configuration: initial.map(|text| text.reveal()),
                 properties: &properties,
@@ -116,8 +117,8 @@ impl Attached {
             .for_each(|link| link.reset_traffic());
     }
 
-    /// Returns the properties that Java lists: those that were set, and those of the system that
-    /// have a meaning here.
+    /// Returns the properties that ZooKeeper lists: those that were set, and those of the system
+    /// that have a meaning here.
     fn properties(&self) -> Vec<(String, String)> {
         let environment = environment::gather(&oxkeeper_monitor::version::full());
         let of_system = environment.into_iter().filter(|(key, _)| {

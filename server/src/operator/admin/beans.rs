@@ -1,9 +1,9 @@
-//! `/api/beans`: the JMX beans of ZooKeeper's Java server, with the names, attributes and types of
-//! 3.9.6. `packaging/jmx/ZooKeeperJmx.java` offers them to JMX clients.
+//! `/api/beans`: emulates ZooKeeper's JMX MBeans, with the names, attributes and types of 3.9.6.
+//! The bridge in `packaging/jmx/ZooKeeperJmx.java` exposes them to JMX clients.
 //!
-//! The JDK has no JSON parser, so the answer is a line for each attribute: the bean's name, the
-//! attribute's name, its type and its value, with tabs between them. A name that ends with `()` is
-//! an operation that returns the value. Connections have no beans.
+//! The JDK has no JSON parser, so each attribute is one line of tab-separated fields: bean,
+//! attribute, type and value. A name ending in `()` is an operation that returns the value. There
+//! are no per-connection beans.
 
 use super::Attached;
 use super::guard;
@@ -58,13 +58,14 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("ThrottledOpWaitTime", "int", "throttled_op_wait_time"),
 ];
 
-/// Answers the bridge, which passes on the login of its own caller.
+/// Answers the JMX bridge, which forwards its caller's credentials.
 pub fn answer(attached: Option<&Attached>, request: &Request) -> Response {
     let text = |status, text: &str| Response::text(status, "text/plain;charset=utf-8", text);
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return text(503, "The server is starting or stopping.");
     };
-    // A certificate would be the bridge's, and would admit every account that can reach the bridge.
+    // Ignore the client certificate: it is the bridge's, and would authorise anyone who can reach
+    // the bridge.
     let mut of_caller = request.clone();
     of_caller.certificate = None;
     match guard::caller(attached, &of_caller) {
@@ -263,7 +264,7 @@ impl Beans<'_> {
             ("CommitProcMaxReadBatchSize", "commitProcessor.maxReadBatchSize"),
         ] {
             match view.mode {
-                // Java's standalone server does not read these options.
+                // ZooKeeper's standalone server does not read these options.
                 Mode::Standalone => self.add(attribute, "int", 0),
                 _ => self.option(attribute, "int", name),
             }
@@ -289,7 +290,7 @@ impl Beans<'_> {
             .metrics
             .map_or(0, |metrics| metrics.reading.lasting(Lasting::FsyncThresholdExceeded));
         self.add("FsyncThresholdExceedCount", "long", slow);
-        // Java shows the time of the last fsync. Only the mean is kept here.
+        // ZooKeeper shows the time of the last fsync. Only the mean is kept here.
         self.metric("TxnLogElapsedSyncTime", "long", "avg_fsynctime");
     }
 
@@ -319,7 +320,7 @@ impl Beans<'_> {
         }
     }
 
-    /// The bean of the tree, below the present one.
+    /// The bean of the tree, below the current one.
     fn tree(&mut self, level: &str) {
         self.name += &format!(",{level}=InMemoryDataTree");
         self.metric("NodeCount", "int", "znode_count");

@@ -1,13 +1,13 @@
-//! The requests of the console's page, answered as JSON below `/api/`.
+//! Serves the web console: its HTML page, and the JSON routes under `/api/` that the page calls.
 //!
-//! | module | request |
+//! | module | routes |
 //! |---|---|
-//! | `overview` | `overview`, `watches` |
-//! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: the clients of all members |
-//! | `changes` | `changes`: the history of a znode |
-//! | `barrier` | how far back a caller may see the history of a path |
-//! | `history` | `history`: the last hour |
-//! | `znode` | `node`: a znode with a page of its children, and changes if the configuration allows them |
+//! | `overview` | `overview`, `watches`: statistics of this server |
+//! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: clients |
+//! | `changes` | `changes`: the change history of a znode |
+//! | `barrier` | access control for that history |
+//! | `history` | `history`: metrics and events of the last hour |
+//! | `znode` | `node`: reads a znode, and edits it if that is enabled |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
 mod barrier;
@@ -31,7 +31,7 @@ use oxkeeper_monitor::clients::Selection;
 use oxkeeper_proto::SessionId;
 use std::sync::Mutex;
 
-/// Answers requests for anything but commands. `turn` lets one long answer at a time be printed.
+/// Handles a console request. `turn` ensures that only one large response is built at a time.
 pub fn handle(
     page: &Page,
     config: &AdminConfig,

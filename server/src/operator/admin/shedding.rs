@@ -1,5 +1,6 @@
-//! The command `shed_connections` of ZooKeeper 3.10: closes a share of this server's connections,
-//! so that their clients spread over the other members. Their sessions go on.
+//! Implements the AdminServer command `shed_connections` of ZooKeeper 3.10. It closes a random
+//! percentage of this server's client connections to rebalance the ensemble. Their sessions stay
+//! valid.
 
 use super::guard::Refusal;
 use super::{Attached, json, operate};

@@ -1,5 +1,5 @@
-//! The clients of the whole ensemble: the heaviest of each member, and one with its ephemerals and
-//! watches.
+//! Ensemble-wide client queries for the admin API: the busiest connections of every server, and one
+//! session's connection, ephemeral znodes and watches. Both require ADMIN on `/`.
 
 use super::own::some_paths;
 use super::survey::Survey;
@@ -31,7 +31,7 @@ impl OnCall {
     /// Returns the heaviest connections of each member.
     ///
     /// # Errors
-    /// The caller may not see them, or too many others ask.
+    /// The caller may not see them, or too many queries are running.
     pub fn heaviest(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
         self.admit(ids)?;
         let work = || {
@@ -48,11 +48,11 @@ impl OnCall {
         self.gate.pass(|| self.is_stopping(), work)
     }
 
-    /// Returns the connection of a session, and those of its first ephemerals and watches whose
-    /// paths the caller could have found.
+    /// Returns a session's connection and its first ephemerals and watches, omitting paths that
+    /// ACLs hide from the caller.
     ///
     /// # Errors
-    /// The caller may not see it, too many others ask, or there is no such session.
+    /// The caller may not see it, too many queries are running, or there is no such session.
     pub fn client(&self, ids: &[Identity], session: &str) -> Result<SessionDetails, Refusal> {
         self.admit(ids)?;
         let (session, dispatcher) = (parse_session(session)?, &self.dispatcher);

@@ -1,13 +1,13 @@
-//! Closes a client's connection, or ends its session, at an operator's order.
+//! Implements the admin commands `disconnect` and `endsession`.
 //!
-//! To close the session at once would hand a lock to the next contender while its holder still
-//! works. So the members first close the connection and bar the session, which the client sees as
-//! it would see a failure of the network. When it must have noticed ([`Notice`]), one member
-//! resumes the session over a socket pair and closes it as a client would. That needs nothing new
-//! of the leader, which may run ZooKeeper.
+//! Closing a session immediately would pass its locks on while their holder is still working. So
+//! all servers first close the connection and ban the session from reconnecting, which looks like a
+//! network failure to the client. Once the client must have noticed ([`Notice`]), one server
+//! resumes the session over a socket pair and sends an ordinary `closeSession`. This also works if
+//! the leader runs ZooKeeper.
 //!
-//! Nothing of this is stored. If the member that took the order stops, the bars lapse and the
-//! session goes on. Only a reload carries bars and endings over.
+//! None of this is persisted. If the coordinating server stops, the bans expire and the session
+//! survives. A reload preserves both bans and pending requests.
 
 use super::own::identity_texts;
 use super::survey::{self, Survey};
@@ -30,18 +30,18 @@ use std::sync::{Mutex, OnceLock};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// Bound on the sessions that a member is ending.
+/// Limit on pending `endsession` requests per server.
 const MOST_ENDINGS: usize = 32;
-/// Interval at which the bars are renewed.
+/// Interval for renewing the bans.
 const ROUND: Duration = Duration::from_millis(250);
-/// How long a bar lasts without renewal.
+/// How long a ban lasts without renewal.
 const BAR_MS: u64 = 20_000;
-/// An ending is given up when it has taken so much longer than two session timeouts.
+/// An `endsession` is abandoned after two session timeouts plus this time.
 const PATIENCE_MS: u64 = 30_000;
 
 type Answer = survey::Answer<DisconnectResponse>;
 
-/// What an operator wants.
+/// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     Disconnect,
@@ -50,7 +50,7 @@ pub enum Order {
     EndNow,
 }
 
-/// Who gives an order.
+/// The caller of an action.
 pub struct Operator<'a> {
     pub ids: &'a [Identity],
     pub address: IpAddr,
@@ -68,11 +68,11 @@ impl Operator<'_> {
     }
 }
 
-/// Decides when the client of a barred session can no longer believe that it is connected.
+/// Tracks when the client of a banned session must have noticed that it is disconnected.
 #[derive(Clone, Copy)]
 struct Notice {
     timeout_ms: u64,
-    /// Since then no member that answers has had a connection of the session.
+    /// Since when no responding server has had a connection for the session.
     since_ms: u64,
     /// Whether the client has tried to resume the session since, and so has noticed.
     has_returned: bool,
@@ -85,7 +85,7 @@ impl Notice {
         Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
     }
 
-    /// Takes in the answers of a round, which ended at `now_ms`.
+    /// Processes the responses of a round that finished at `now_ms`.
     fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
         let told = || answers.iter().map(|answer| &answer.told);
         if told().any(|told| told.count != 0) {
@@ -98,10 +98,10 @@ impl Notice {
         self.is_whole &= is_whole;
     }
 
-    /// Returns when the session may end, by the times of `docs/locks.md`. A client that has noticed
-    /// gets a quarter of its timeout to stop its work. One that the close has not reached gives up
-    /// by itself after two thirds. One whose member is cut off has given up when that member's
-    /// lease has run out.
+    /// Returns when the session may be closed (see `docs/concepts/guarantees.md`). A client that
+    /// tried to reconnect gets a quarter of its timeout to stop working. One that missed the
+    /// disconnect times out by itself after two thirds. One on a partitioned server is disconnected
+    /// when that server's lease expires.
     fn end_ms(&self) -> u64 {
         self.since_ms
             + match (self.has_returned, self.is_whole) {
@@ -119,7 +119,7 @@ struct Ending {
     give_up_ms: u64,
 }
 
-/// The sessions that this member is ending.
+/// The pending `endsession` requests that this server coordinates.
 #[derive(Default)]
 pub struct Endings {
     pending: Mutex<BTreeMap<SessionId, Ending>>,
@@ -136,7 +136,7 @@ impl Endings {
     }
 }
 
-/// Returns the refusal for a session that nobody knows.
+/// Returns the error for an unknown session.
 pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
     let doubt = if survey.is_whole() {
         ""
@@ -151,7 +151,7 @@ pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
     )
 }
 
-/// Returns the answer to an order: the connections that it has closed.
+/// Builds the response, which lists the closed connections.
 fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
     let closed = answers
         .iter()
@@ -169,11 +169,11 @@ fn bar_question(session: SessionId) -> Disconnect {
 }
 
 impl OnCall {
-    /// Carries out an order for a session or, to disconnect, for an address. `admission` is the
-    /// outcome of the checks of the caller's port. Each attempt is audited.
+    /// Executes an action on a session or, for a disconnect, an address. `admission` is the result
+    /// of the port's own access checks. Every attempt is audited.
     ///
     /// # Errors
-    /// Orders are off, the caller lacks ADMIN on `/`, or there is no such client.
+    /// The feature is disabled, the caller lacks ADMIN on `/`, or there is no such client.
     pub fn order(
         &self,
         operator: &Operator<'_>,
@@ -201,7 +201,7 @@ impl OnCall {
         });
         if let Some(audit) = &services.audit {
             let name = if order == Order::Disconnect { "disconnect" } else { "endSession" };
-            // Only what has been understood is quoted, so that no caller can forge a field.
+            // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
             let target = match (address_of(target), session_of(target)) {
                 (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
                 (Some((host, None)), _) => host.to_string(),
@@ -320,7 +320,7 @@ impl OnCall {
         Ok(())
     }
 
-    /// Describes the pending endings for the next program of this process.
+    /// Serialises the pending requests for a reload.
     pub fn describe_endings(&self) -> Value {
         let describe = |(session, ending): (&SessionId, &Ending)| {
             let Ending { notice, by, give_up_ms } = ending;
@@ -330,7 +330,7 @@ impl OnCall {
         unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
     }
 
-    /// Goes on with the endings of the previous program, unless they are switched off now.
+    /// Resumes the pending requests after a reload, unless the feature is now disabled.
     pub fn resume_endings(&self, described: &Value) {
         let Some(thread) = self.endings.thread.get() else { return };
         let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
@@ -349,7 +349,8 @@ impl OnCall {
         info!("Closed session {session} at the request of {by}");
     }
 
-    /// Renews the bars of a session, and closes it if it is time. Returns whether that is all.
+    /// Renews a session's ban, and closes the session when that is safe. Returns whether the
+    /// request is finished.
     fn advance(&self, session: SessionId, ending: &mut Ending) -> bool {
         let is_serving = self.dispatcher.services.status.get().is_serving();
         if is_serving && self.dispatcher.tree().session_timeout_ms(session).is_none() {
@@ -378,7 +379,7 @@ impl OnCall {
     }
 }
 
-/// Chooses the member that closes a global session: this one, unless it leaves clients to others.
+/// Chooses the server that closes a global session: this one, unless it serves no clients.
 fn closing_member(answers: &[Answer]) -> Option<&Answer> {
     answers.iter().find(|answer| answer.told.takes_clients)
 }
@@ -396,7 +397,7 @@ fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
 /// Resumes a session on this member, and closes it.
 pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
     let schemes = &on_call.dispatcher.services.schemes;
-    // Where clients have to log in, this one has to look as if it had.
+    // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
     let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
     let password = schemes.session_password(session);
@@ -410,7 +411,7 @@ pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
     })
 }
 
-/// Advances the endings until the server stops and this thread is unparked.
+/// Drives the pending `endsession` requests until shutdown.
 pub fn run(on_call: &OnCall) {
     let pending = || unpoisoned(on_call.endings.pending.lock());
     while !on_call.is_stopping() {

@@ -1,5 +1,5 @@
-//! Lets one search at a time run, with a rest after each, so that no number of callers can take
-//! more than a third of a processor.
+//! Throttles expensive admin queries. They run one at a time, each followed by a cooldown of twice
+//! its cost, so that together they use at most a third of one CPU.
 
 use super::Refusal;
 use crate::system::locks::unpoisoned;
@@ -8,30 +8,30 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// A rest is so many times as long as the work before it.
+/// The cooldown as a multiple of the preceding query's cost.
 const REST_FACTOR: u32 = 2;
-/// Bound on the callers at a gate. Each occupies a thread, and the AdminServer has few.
+/// Limit on the callers at a gate. Each occupies a thread, and the AdminServer has few.
 const MOST_CALLERS: usize = 4;
 /// A caller who would have to wait longer is refused.
 const LONGEST_WAIT: Duration = Duration::from_secs(8);
-/// Interval at which a waiting caller looks whether the server stops.
+/// How often a waiting caller checks for shutdown.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Gate {
     /// The clock that measures the work.
     clock: ClockId,
     callers: AtomicUsize,
-    /// When the rest ends. It is locked during the work.
+    /// When the cooldown ends. Locked while a query runs.
     opens_at: Mutex<Instant>,
 }
 
 impl Gate {
-    /// For work that waits for other members, which costs nothing.
+    /// Measures CPU time, for queries that mostly wait for other servers.
     pub fn of_processor_time() -> Self {
         Self::new(ClockId::ThreadCPUTime)
     }
 
-    /// For work that reads the disk of the transaction log, whose time counts, too.
+    /// Measures elapsed time, for queries that compete with the transaction log for the disk.
     pub fn of_elapsed_time() -> Self {
         Self::new(ClockId::Monotonic)
     }

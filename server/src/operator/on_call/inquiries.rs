@@ -1,4 +1,6 @@
-//! Answers the [inquiries](oxkeeper_proto::inquiry) of `oxkeeper cli`.
+//! Handles the [admin requests](oxkeeper_proto::inquiry) that `oxkeeper cli` sends over the client
+//! port (`who`, `disconnect`, `endsession`). They are JSON, and run with the identities of the
+//! caller's connection.
 
 use super::{OnCall, Operator, Order, Refusal, parse_session};
 use oxkeeper_admin_api::on_call::{HasEnded, Inquiry as Request};

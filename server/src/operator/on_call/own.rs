@@ -1,8 +1,8 @@
-//! What a member says about its own connections, and does to them, when a member asks. The asking
-//! member has checked the caller's permissions.
+//! The per-server handlers of ensemble-wide admin queries: they list or close this server's
+//! connections and report their watches. The requesting server has already checked permissions.
 //!
-//! The messages are those of [`oxkeeper_admin_api::members`]. Each lock is held for a slice of the
-//! connections, or for a bounded number of watches.
+//! The messages are defined in [`oxkeeper_admin_api::members`]. Each lock is held only for a
+//! bounded number of connections or watches.
 
 use super::{OnCall, ending, shortened};
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -25,18 +25,18 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-/// Connections that are looked at under one lock of a front.
+/// Connections that are examined under one lock of a front.
 const SLOTS_AT_ONCE: u32 = 1024;
-/// Bound on the watchers in an answer.
+/// Limit on the watchers in an answer.
 pub const MOST_WATCHERS: usize = 1000;
-/// Bounds on a list of paths in an answer.
+/// Limits on a list of paths in an answer.
 const MOST_PATHS: usize = 500;
 const MOST_PATH_BYTES: usize = 128 << 10;
-/// Bound on the closed connections that an answer names.
+/// Limit on the closed connections that an answer names.
 const MOST_NAMED: usize = 100;
-/// A member lists so many connections for each measure of load.
+/// Number of connections to list for each load metric.
 const HEAVIEST: usize = 50;
-/// Bounds on the identities that are shown of a connection.
+/// Limits on the identities that are shown of a connection.
 const MOST_IDENTITIES: usize = 4;
 const LONGEST_IDENTITY: usize = 128;
 
@@ -81,7 +81,7 @@ questions! {
     Close => CloseResponse, close;
 }
 
-/// Answers the question of another member, with `null` if it is unknown.
+/// Answers the request of another member, with `null` if it is unknown.
 pub fn answer_member(on_call: &OnCall, asked: Asked) {
     let request = serde_json::from_slice(&asked.question);
     let work = || Ok(request.map_or(to_line(&()), |request| respond(on_call, &request)));
@@ -118,7 +118,7 @@ fn each_connection(
     }
 }
 
-/// Returns who a connection is.
+/// Returns a connection's session, address, identities and age.
 fn describe(info: &ConnectionInfo, now_ms: i64) -> Connection {
     Connection {
         session: (info.session != SessionId::NONE).then_some(Session(info.session)),
@@ -132,7 +132,7 @@ fn address_of(info: &ConnectionInfo) -> SocketAddr {
     SocketAddr::new(info.peer.ip().to_canonical(), info.peer.port())
 }
 
-/// Returns what a client has proven, without its address and without the hashes of passwords.
+/// Formats a client's authenticated identities, without `ip` and without password hashes.
 pub fn identity_texts(identities: &[Identity]) -> Vec<String> {
     let text = |identity: &Identity| match user_name(identity) {
         "" => identity.scheme.to_string(),
@@ -142,7 +142,7 @@ pub fn identity_texts(identities: &[Identity]) -> Vec<String> {
     proven.take(MOST_IDENTITIES).map(text).collect()
 }
 
-/// Takes paths until a list of them is full.
+/// Limits a list of paths by count and total size.
 pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
     let mut bytes = 0;
     paths.take(MOST_PATHS).take_while(move |path| {
@@ -183,7 +183,7 @@ fn client(on_call: &OnCall, question: &Client) -> ClientResponse {
 /// A path whose watchers are wanted.
 struct Watched<'a> {
     path: &'a str,
-    /// The index of a child in the question; `None` for the znode itself and those above it.
+    /// The index of a child in the request; `None` for the znode itself and those above it.
     child: Option<usize>,
     kinds: &'static [(Table, Mode, &'static str)],
 }
@@ -245,14 +245,15 @@ fn lock(on_call: &OnCall, question: &Lock) -> LockResponse {
     }
 }
 
-/// Closes the connections of a session, or those from `host`, or from `port` of that host, but not
-/// the one of the session `except`. With `bar_ms` the session cannot be resumed for so long.
+/// Closes the connections that match `session`, or `host` and optionally `port`, except that of
+/// session `except`. With `bar_ms`, also bans the session from reconnecting for that long.
 fn disconnect(on_call: &OnCall, question: &Disconnect) -> DisconnectResponse {
     let Disconnect { session, host, port, except, bar_ms } = *question;
     let (session, except) = (session.map(|session| session.0), except.map(SessionId));
     let dispatcher = &on_call.dispatcher;
     let now = dispatcher.services.now();
-    // All bars come first. Otherwise the client could move to a front that has been searched.
+    // Ban on all reactors first. Otherwise the client could reconnect to one that was already
+    // searched.
     let mut has_returned = false;
     if let (Some(session), Some(for_ms)) = (session, bar_ms) {
         for reactor in &dispatcher.reactors {

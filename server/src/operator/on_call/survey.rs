@@ -1,4 +1,5 @@
-//! Puts questions to all members, this one included, and remembers which have not answered.
+//! Fans admin queries out to every server of the ensemble, including this one. It tracks which
+//! servers did not respond, so that a partial result can be reported as such.
 
 use super::OnCall;
 use super::own::Question;
@@ -7,10 +8,10 @@ use oxkeeper_admin_api::{MissingMember, OnMember, to_line};
 use oxkeeper_zab::Sid;
 use std::collections::BTreeMap;
 
-/// A series of questions. A member that has left one unanswered gets no further one.
+/// A series of queries. A server that fails to answer one is skipped afterwards.
 pub struct Survey<'a> {
     on_call: &'a OnCall,
-    /// The number of this member; `None` on a standalone server.
+    /// This server's id; `None` when standalone.
     me: Option<Sid>,
     others: BTreeMap<Sid, Option<Missing>>,
 }
@@ -23,7 +24,7 @@ pub struct Answer<T> {
 }
 
 impl<T> Answer<T> {
-    /// Marks a part of this answer with the number of its member.
+    /// Tags an item with the id of the responding server.
     pub fn marked<U>(&self, item: U) -> OnMember<U> {
         OnMember { item, member: self.member.map(|member| member.0) }
     }
@@ -72,7 +73,7 @@ impl<'a> Survey<'a> {
             });
         let mut answers = Vec::new();
         for (member, outcome) in others.iter().zip(outcomes) {
-            // A member answers `null` to a question that its release does not know.
+            // A member answers `null` to a request that its release does not know.
             let read = |text: Vec<u8>| serde_json::from_slice(&text).ok();
             match outcome.and_then(|text| read(text).ok_or(Missing::Silent)) {
                 Ok(told) => answers.push(Answer { member: Some(*member), told }),
@@ -82,12 +83,13 @@ impl<'a> Survey<'a> {
         answers
     }
 
-    /// Returns whether every member has answered every question.
+    /// Returns whether every member has answered every request.
     pub fn is_whole(&self) -> bool {
         self.others.values().all(Option::is_none)
     }
 
-    /// Returns whether a member runs, but takes no part. A client may connect there at any time.
+    /// Returns whether a server is reachable but did not answer. A banned client could reconnect
+    /// there.
     pub fn has_silent_member(&self) -> bool {
         self.others.values().any(|missing| *missing == Some(Missing::Silent))
     }

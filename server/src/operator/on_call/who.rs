@@ -1,9 +1,9 @@
-//! Who holds a lock, who waits for it, and who watches it.
+//! Implements the `who` command, which lists the holder, waiters and watchers of a lock znode.
 //!
-//! The owners come from this member's tree, and the members add their connections. The caller
-//! learns what the port for clients would tell it: the children with READ, and a child's owner with
-//! READ or ADMIN on the child. The address and identities of another client need ADMIN on the znode
-//! that was asked for, and on the one that the client owns or watches.
+//! Ephemeral owners come from the local tree, and all servers contribute connection details.
+//! Permissions match the client port: listing children requires READ, and a child's owner requires
+//! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
+//! queried znode and the one that the client owns or watches.
 
 use super::own::MOST_WATCHERS;
 use super::survey::{Answer, Survey};
@@ -19,12 +19,12 @@ use oxkeeper_tree::{Node, OwnerKind};
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::{Duration, Instant};
 
-/// Bound on the listed ephemerals.
+/// Limit on the listed ephemerals.
 const MOST_LISTED: usize = 2000;
-/// With these bounds a question to the other members fits into one part.
+/// These limits make a query to the other servers fit into one message.
 const LONGEST_PATH_BYTES: usize = 4096;
 const LONGEST_NAME_BYTES: usize = 1024;
-/// What a session and the punctuation take in a question, beside a child's name.
+/// Bytes per child in a query, in addition to its name.
 const ENTRY_BYTES: usize = 24;
 /// Limit for the pass over the children, which is enough for some millions.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
@@ -94,7 +94,7 @@ struct Caller<'a> {
     on_call: &'a OnCall,
     ids: &'a [Identity],
     session: SessionId,
-    /// Many children share one long ACL.
+    /// Caches ACL checks, because many children may share one long ACL.
     permissions: Permissions,
 }
 
@@ -109,7 +109,7 @@ impl OnCall {
     /// Answers for a caller with these identities, and with this session if it has one.
     ///
     /// # Errors
-    /// The znode does not exist, the caller may not read it, or too many others ask.
+    /// The znode does not exist, the caller may not read it, or too many queries are running.
     pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
         if path.len() > LONGEST_PATH_BYTES {
             let text = format!(
@@ -268,9 +268,8 @@ impl Caller<'_> {
         })
     }
 
-    /// Returns a watcher with its place in the list, unless the caller may not see it. Not even its
-    /// session is shown then: no request of a client reveals it, and an id is enough to take a
-    /// session over.
+    /// Returns a watcher and its sort key, or `None` if the caller may not see it. Even the session
+    /// id is then hidden: no client request reveals it, and it can be enough to hijack the session.
     fn watcher(
         &mut self,
         answer: &Answer<LockResponse>,
@@ -297,7 +296,7 @@ impl Caller<'_> {
     }
 }
 
-/// Splits the ephemerals into as many questions as they need, and at least one.
+/// Splits the ephemerals into as many requests as they need, and at least one.
 fn batches<'a>(owned: &'a [Owned], path: &str) -> Vec<&'a [Owned]> {
     let (mut batches, mut first, mut bytes) = (Vec::new(), 0, path.len());
     for (at, entry) in owned.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! The connections of all fronts, read in slices, and what each client uses.
+//! Lists this server's client connections and their resource usage, for `cons`, `clts` and
+//! `/api/clients`. Each client I/O thread is locked for a bounded number of connections at a time.
 
 use super::Views;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -39,15 +40,15 @@ impl Views {
         self.dispatcher.reactors.iter().map(count).sum()
     }
 
-    /// What `crst` does.
+    /// Resets the connection statistics (`crst`).
     pub fn reset_connections(&self) {
         for reactor in &self.dispatcher.reactors {
             each_slice(reactor, |front, slots| front.reset_connection_stats(slots));
         }
     }
 
-    /// Answers the word `clts`. Its caller cannot log in, so identities are shown only where a
-    /// client without a login is served and has ADMIN on `/`.
+    /// Answers `clts`. Four-letter commands are unauthenticated, so identities are shown only if
+    /// anonymous clients are accepted and have ADMIN on `/`.
     pub fn clients_for_anybody(&self) -> String {
         let schemes = &self.services.schemes;
         let is_open =
@@ -57,7 +58,7 @@ impl Views {
         pretty(&self.clients(Selection { shows_identities, ..Selection::default() })) + "\n"
     }
 
-    /// Returns what the clients of this server use.
+    /// Returns the resource usage of this server's clients.
     pub fn clients(&self, selection: Selection) -> Clients {
         // Held throughout, so that the samples behind the rates are taken in order.
         let mut rates = unpoisoned(self.rates.lock());

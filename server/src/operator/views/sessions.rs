@@ -1,4 +1,5 @@
-//! What `dump` prints: sessions, their ephemeral znodes and their connections, read in slices.
+//! Collects the data for the `dump` command: sessions by expiry time, ephemeral znodes and
+//! connections. It reads in bounded slices, so that clients are not stalled.
 
 use super::Views;
 use crate::operator::slices;
@@ -76,7 +77,7 @@ impl Views {
         by_owner
     }
 
-    /// Returns the connections by the time at which silence closes them.
+    /// Groups the connections by their idle deadline.
     pub(super) fn connection_buckets(&self) -> Vec<ConnectionBucket> {
         let now = self.services.now();
         let tick_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms).max(1);

@@ -1,4 +1,5 @@
-//! The watches of all fronts: their counts, and lists that are read in slices.
+//! Collects watch counts and lists for `wchs`, `wchc`, `wchp` and the console. Each client I/O
+//! thread has its own watch table; these are read in bounded slices and merged.
 
 use super::{Views, connections_of};
 use crate::operator::slices;
@@ -42,7 +43,7 @@ impl Views {
             let summary = reactor.shared.watches().summary();
             all.connections += summary.connections;
             all.watches += summary.watches;
-            // Each front knows the number of all.
+            // The path count is already server-wide.
             all.paths = summary.paths;
         }
         all
@@ -116,7 +117,7 @@ impl Views {
     pub fn most_watched(&self, most: usize) -> (usize, Vec<(String, u64)>) {
         let mut paths: Vec<(String, u64)> = Vec::new();
         for reactor in &self.dispatcher.reactors {
-            // The worst one is on top, and gives way.
+            // The least watched path is on top of the heap and is evicted first.
             let mut best: BinaryHeap<(Reverse<usize>, String)> = BinaryHeap::new();
             slices::walk(0, |from, budget| {
                 reactor.shared.watches().visit_paths(from, budget, |path, watchers| {

@@ -1,4 +1,6 @@
-//! The last step of the old program: with all locks held, it exports the state and calls `execve`.
+//! The last step of a reload in the old binary. With all locks held, it serialises sessions,
+//! watches and connection buffers into an in-memory file, closes the transaction log, and calls
+//! `execve` with the sockets left open.
 
 use super::{
     Before, COURTESY, Exec, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
@@ -28,9 +30,9 @@ use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Limit for the notes on sessions to be written.
+/// Timeout for flushing `oxkeeper.sessions`.
 const NOTES_LIMIT: Duration = Duration::from_millis(50);
-/// Bound on the output that is carried.
+/// Limit on the unsent output that a reload preserves.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
 
 /// The server while all its locks are held.
@@ -38,7 +40,7 @@ struct Locked<'a> {
     reactors: &'a [MutexGuard<'a, Reactor>],
     fronts: &'a [&'a Front],
     tree: &'a Tree,
-    /// The connections that are carried, in the order of the state.
+    /// The connections that are preserved, in the order of the state.
     ids: Vec<ConnId>,
 }
 
@@ -50,8 +52,8 @@ impl Locked<'_> {
 }
 
 impl Exec<'_> {
-    /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
-    /// each wait meanwhile.
+    /// Takes all locks and executes the new binary, unless the server is still busy. `limit`
+    /// applies to each wait.
     pub(super) fn attempt(
         &self,
         paused_ms: u64,
@@ -67,8 +69,8 @@ impl Exec<'_> {
         let mut fronts: Vec<_> =
             dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
         let core = dispatcher.core();
-        // Whoever has added commits applies them without the core. The wait is short, since nobody
-        // enforces deadlines yet.
+        // The thread that queued commits applies them without the core lock. Keep the wait short,
+        // because connection deadlines are not enforced yet.
         let is_applied = || !dispatcher.has_unapplied();
         if !wait_until(orders, (COURTESY, INTERVAL), is_applied)? {
             return Ok(Busy::Work);
@@ -107,7 +109,7 @@ impl Exec<'_> {
             .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
     }
 
-    /// Completes the state, and replaces the program.
+    /// Completes the state, and replaces the binary.
     fn transfer(
         &self,
         locked: &Locked<'_>,
@@ -138,11 +140,11 @@ impl Exec<'_> {
         parcel.members = Some(reload::shown_config(tree));
         state.extra = parcel.encode();
         let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
-        // No further signal is received, so this is the last word.
+        // Signals are blocked by now, so no shutdown request can slip in after this check.
         if orders.end().is_some() { Refusal::Stopped } else { self.replace(&state, &kept) }
     }
 
-    /// Refuses what has changed since it was checked.
+    /// Refuses the reload if the data files, zoo.cfg or the binary changed after they were checked.
     fn check_files(&self) -> Result<(), Refusal> {
         let services = &self.server.dispatcher.services;
         let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;

@@ -1,8 +1,10 @@
-//! Finds how far back a caller may see the history of a path.
+//! Access control for the console's znode history: finds the zxid before which a caller may not see
+//! the changes to a path.
 //!
-//! The last ACL of a deleted znode keeps protecting all that happened before at its path and below
-//! it. So the newest deletion of the path or of an ancestor whose last ACL denies READ, or is
-//! unknown, is a barrier. A gap in the logs is one too, since it may hide such a deletion.
+//! Recreating a path must not expose its old contents, so a deleted znode's last ACL keeps
+//! protecting the earlier history of its subtree. The barrier is the newest deletion of the path or
+//! an ancestor whose last ACL denies READ or is unknown. A gap in the transaction logs is also a
+//! barrier, because it may hide such a deletion.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Identity;
@@ -58,7 +60,7 @@ pub fn end_of(gap: &Gap) -> Zxid {
     gap.before.map_or(Zxid(i64::MAX), |before| Zxid(before.0 - 1).max(gap.after))
 }
 
-/// What a barrier depends on.
+/// The cache key of a barrier.
 #[derive(PartialEq)]
 pub struct Subject {
     pub path: String,
@@ -67,8 +69,8 @@ pub struct Subject {
     pub beginning: Option<Moment>,
 }
 
-/// Recent searches. Each page only adds its own logs, and a search that has reached its time limit
-/// continues at the next request.
+/// A cache of recent searches. Each page scans only the additional logs, and a search that timed
+/// out resumes with the next request.
 #[derive(Default)]
 pub struct Barriers(Mutex<VecDeque<Search>>);
 

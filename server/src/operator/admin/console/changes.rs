@@ -1,8 +1,9 @@
-//! The history of a znode in the console, searched in this member's logs and snapshots.
+//! `/api/changes`: the change history of a znode, reconstructed from this server's transaction logs
+//! and snapshots.
 //!
-//! The caller needs READ on the znode as it is today, or on the nearest one above it if it is gone.
-//! The changes of deleted znodes end at a [`Barrier`], and an old value needs READ by the ACL of
-//! its time. Who made a change needs ADMIN by all of these.
+//! The caller needs READ on the current znode or, if it was deleted, on its nearest existing
+//! ancestor. The history of deleted znodes stops at a [`Barrier`], and each old value requires READ
+//! in the ACL of its time. Seeing who made a change requires ADMIN in all of these ACLs.
 
 use super::barrier::{Barrier, Subject, end_of, is_deletion};
 use super::znode::letters;
@@ -26,14 +27,15 @@ use std::time::{Duration, Instant};
 
 /// Changes on a page.
 const PAGE: usize = 50;
-/// Bounds on a search. One that reaches them returns what it has found, and where to go on.
+/// Limits on a search. One that reaches them returns what it has found, and where to continue.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 const SEARCH_BYTES: usize = 16 << 20;
-/// A search holds the znode in a quarter of its memory, so it gets so many of the largest on top.
+/// A search may use a quarter of its memory for the znode, so the budget grows by this many
+/// maximum-size znodes.
 const LARGEST_ZNODES: usize = 4;
-/// Time for the differences of a page. Later changes are shown with their values alone.
+/// Time budget for a page's diffs. The remaining changes are shown without one.
 const COMPARING_TIME: Duration = Duration::from_millis(500);
-/// Bounds on what is shown of a value, of an ACL and of a difference.
+/// Limits on the displayed part of a value, an ACL and a diff.
 const MOST_DATA_BYTES: usize = 16 << 10;
 const MOST_ACL_ENTRIES: usize = 20;
 const MOST_LINES: usize = 100;
@@ -95,7 +97,7 @@ pub fn answer(
             }
         }
         if is_postponed {
-            // Today's znode needs no barrier. The next page continues the search.
+            // The current znode needs no barrier. The next page continues the search.
             (barrier.all, older) = (reader.horizon, Some(Zxid(reader.horizon.0 - 1)));
         } else if past_older
             .is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at))
@@ -137,18 +139,18 @@ struct Reader<'a> {
     /// Whether it has ADMIN today.
     is_admin: bool,
     passes_every_acl: bool,
-    /// The last zxid to which today's ACLs apply.
+    /// The last zxid to which the current ACLs apply.
     last: Zxid,
     /// The zxid that created the znode, if it exists.
     czxid: Option<Zxid>,
     /// Neither the path nor an ancestor was deleted after this transaction.
     horizon: Zxid,
-    /// What the ACLs of today's ancestors hide.
+    /// What the ACLs of the current ancestors hide.
     barrier: Barrier,
 }
 
 impl<'a> Reader<'a> {
-    /// Checks today's ACLs.
+    /// Checks the current ACLs.
     fn of_today(attached: &'a Attached, ids: &'a [Identity], path: &str) -> Result<Self, Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
         let nodes: Vec<_> =
@@ -191,7 +193,7 @@ impl<'a> Reader<'a> {
 
     /// Returns how many of the newest entries need no barrier.
     fn count_unrestricted(&self, entries: &[Entry]) -> usize {
-        // The multi that created today's znode may have deleted an earlier one.
+        // The multi that created the current znode may have deleted an earlier one.
         let is_past = |entry: &Entry| {
             zxid_of(entry).is_some_and(|zxid| !self.is_unrestricted(zxid))
                 || (!self.passes_every_acl
@@ -311,7 +313,7 @@ fn acl_texts(acl: &AclList) -> Vec<String> {
     acl.iter().take(MOST_ACL_ENTRIES).map(text).chain(more).collect()
 }
 
-/// Returns the first lines of a difference, each behind its sign. `@` stands for lines left out.
+/// Returns the first lines of a diff, each prefixed with its sign. `@` marks omitted lines.
 fn line_texts(lines: &[Line<'_>]) -> Vec<String> {
     let text = |line: &Line<'_>| {
         let (sign, text) = match line {

@@ -1,8 +1,8 @@
-//! What has changed in the last hour: throughput, latency and syncs every five seconds, and what
-//! was wrong meanwhile.
+//! The console's timeline of the last hour: throughput, latency and fsync time every five seconds,
+//! plus leader changes and failed health checks.
 //!
-//! A thread records it, whether or not somebody looks. Its memory is bounded by [`MOST_SAMPLES`]
-//! and [`MOST_EVENTS`].
+//! A background thread records it continuously, so it is available after an incident.
+//! [`MOST_SAMPLES`] and [`MOST_EVENTS`] bound its memory.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::health::{self, story_of_election};
@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Interval at which the state is looked at. What lasts less long may be missed.
+/// Polling interval for the health checks. Shorter incidents may be missed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Looks between two samples.
+/// Polls per metrics sample.
 const LOOKS_PER_SAMPLE: u32 = 5;
 /// An hour of samples.
 const MOST_SAMPLES: usize = 720;
@@ -34,14 +34,14 @@ struct Sample {
     values: [f32; COLUMNS.len()],
 }
 
-/// Something that is wrong. The text may change while it lasts, the key does not.
+/// A failing health check. Its text may change while it lasts, but its key does not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Condition {
     key: String,
     what: String,
 }
 
-/// Something that began, and may have ended.
+/// An incident on the timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Event {
     /// Key of the condition; empty for what has no duration.
@@ -58,7 +58,7 @@ struct Records {
     events: VecDeque<Event>,
 }
 
-/// The last hour of a server. Its thread ends with it.
+/// The recorded timeline. Dropping it stops the thread.
 pub struct History {
     records: Arc<Mutex<Records>>,
     thread: Option<(Sender<()>, JoinHandle<()>)>,
@@ -114,7 +114,7 @@ impl Drop for History {
 }
 
 impl Records {
-    /// Compares what is wrong with what was wrong at the last look.
+    /// Opens an event for each new condition, and closes those whose condition has cleared.
     fn note_conditions(&mut self, now_ms: i64, conditions: Vec<Condition>) {
         for event in self.events.iter_mut().filter(|event| event.until_ms.is_none()) {
             if !conditions.iter().any(|condition| condition.key == event.key) {
@@ -152,7 +152,7 @@ impl Records {
     }
 }
 
-/// The buckets at the last sample.
+/// The cumulative histograms at the last sample.
 #[derive(Default)]
 struct Known {
     reads: Distribution,
@@ -172,7 +172,7 @@ impl Known {
         }
     }
 
-    /// Returns the numbers of a sample after so many seconds.
+    /// Computes the rates and percentiles for the interval since `earlier`.
     fn sample(&self, earlier: &Self, seconds: f64) -> [f32; COLUMNS.len()] {
         let [reads, writes, syncs] = [
             (&self.reads, &earlier.reads),
@@ -210,7 +210,7 @@ impl Recorder {
         Self { records, dispatcher, looks: 0, known: Known::default(), sampled_ms: 0, leader: None }
     }
 
-    /// Looks at the server once. Returns whether it still runs.
+    /// Polls the server once. Returns whether it is still running.
     fn look(&mut self) -> bool {
         let Some(dispatcher) =
             self.dispatcher.upgrade().filter(|dispatcher| !dispatcher.services.is_stopping())
@@ -251,7 +251,7 @@ impl Recorder {
                 ),
             );
         }
-        // The first look has nothing to compare with.
+        // The first sample has no baseline.
         if self.looks > 0 {
             if records.samples.len() == MOST_SAMPLES {
                 records.samples.pop_front();
@@ -278,7 +278,7 @@ fn leader(dispatcher: &Dispatcher) -> Option<(Sid, PeerCounts)> {
     Some((peer.upstream().filter(|_| peer.is_serving())?, core.counts().peer))
 }
 
-/// Returns what is wrong now.
+/// Returns the failing health checks.
 fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
     let health = health::check(dispatcher);
     let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());

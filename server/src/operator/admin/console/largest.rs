@@ -1,4 +1,5 @@
-//! The znodes with the most data and the most children, among those that everybody may read.
+//! `/api/largest`: the znodes with the most data and the most children. The result is cached and
+//! shared between callers, so the bounded search visits only world-readable znodes.
 
 use crate::operator::admin::{Attached, guard};
 use crate::operator::slices;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Length of the lists.
 const LARGEST: usize = 20;
-/// Bound on the search, and the time for which its result is used.
+/// Limit on the search, and the time for which its result is used.
 const MOST_SEARCHED: usize = 300_000;
 const SEARCH_LASTS: Duration = Duration::from_secs(60);
 /// A znode is looked up by its path, which costs as much as copying this many paths.
@@ -32,8 +33,8 @@ struct Found {
     by_children: Vec<(usize, String)>,
 }
 
-/// Answers with the result of the last search, or of a new one. ACLs may have changed since the
-/// search, so they are asked again.
+/// Returns the cached result, refreshing it if it is stale. ACLs are checked again, because they
+/// may have changed since the search.
 pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > SEARCH_LASTS) {
@@ -63,8 +64,8 @@ struct Parent {
     names: Vec<Box<str>>,
 }
 
-/// Visits the znodes that everybody may read, in slices. Of each parent on the way, only one part
-/// of the names waits in memory.
+/// Walks the world-readable znodes depth-first, releasing the lock between slices. Only one chunk
+/// of child names per level is held in memory.
 fn search(attached: &Attached) -> Found {
     let mut found = Found {
         at: Instant::now(),
@@ -123,7 +124,7 @@ fn search(attached: &Attached) -> Found {
     Found { by_data: by_data.sorted(), by_children: by_children.sorted(), ..found }
 }
 
-/// The greatest sizes among those offered.
+/// A min-heap of the largest sizes seen.
 #[derive(Default)]
 struct Best(BinaryHeap<Reverse<(usize, String)>>);
 

@@ -1,4 +1,5 @@
-//! The figures of this server for the console's overview, and its most watched paths.
+//! `/api/overview` and `/api/watches`: this server's statistics, connections, busiest paths and
+//! most watched paths for the web console, filtered by the caller's permissions.
 
 use crate::operator::admin::{Attached, guard};
 use crate::operator::limits::passes_every_acl;
@@ -15,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Bounds on the lists in answers.
+/// Limits on the lists in answers.
 const MAX_CONNECTIONS: usize = 500;
 const MAX_WATCHED_PATHS: usize = 200;
 const MOST_NAMESPACES: usize = 20;
@@ -45,7 +46,7 @@ pub fn overview(
     let counts = dispatcher.core().counts();
     let reading = services.metrics.read();
     let quorum = attached.quorum();
-    // `gather` holds locks, so the tree is asked before.
+    // Check the ACLs first, because `gather` takes locks of its own.
     let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MOST_BUSY_PATHS);
     let sees_all = passes_every_acl(&services.schemes, ids);
     let may_see = |path: &str| sees_all || guard::may_see_existing(attached, ids, path);

@@ -1,7 +1,8 @@
-//! A znode in the console: what it holds, a page of its children, and changes.
+//! `/api/node`: shows a znode with one page of its children, and creates, updates or deletes znodes
+//! for the web console.
 //!
-//! As on the port for clients, data and children need READ in the ACL, and the Stat and the ACL
-//! need READ or ADMIN. Each request carries its login, which is not stored.
+//! As on the client port, data and children require READ, and the Stat and ACL require READ or
+//! ADMIN. Every request carries its own credentials, which are not stored.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::admin::guard::Refusal;
@@ -20,14 +21,13 @@ use std::collections::BinaryHeap;
 
 /// Children on a page.
 const PAGE: usize = 200;
-/// Parts of a list of children that are looked at under one lock of the tree: some ten thousand
-/// names, for less than a millisecond.
+/// Chunks of a child list to scan per acquisition of the tree lock: some ten thousand names, in
+/// less than a millisecond.
 const PARTS_AT_ONCE: usize = 32;
 /// Longest data that is shown or written.
 const MOST_DATA_BYTES: usize = 64 << 10;
 
-/// Which children to show: those with a text in their name, behind or before the last ones that
-/// were shown. An empty text stands for none.
+/// A substring filter and pagination cursors for child names. An empty string means unset.
 struct Wanted<'a> {
     filter: &'a str,
     after: &'a str,
@@ -45,7 +45,7 @@ struct Page {
 }
 
 impl Wanted<'_> {
-    /// Selects the page in one pass over the children of a node. Transactions go on meanwhile.
+    /// Selects the page in one pass over the children of a node. Transactions continue meanwhile.
     fn page(&self, dispatcher: &Dispatcher, path: &str, czxid: i64) -> Page {
         let mut page = Page::default();
         let mut part = 0;
@@ -67,7 +67,7 @@ impl Wanted<'_> {
     /// number.
     fn add<'a>(&self, page: &mut Page, children: impl Iterator<Item = &'a str>) {
         let goes_back = !self.before.is_empty();
-        // The names nearest to the last page. The farthest one is on top, and gives way.
+        // The names closest to the cursor. The farthest is on top of the heap and is evicted first.
         let (mut next, mut previous) = (BinaryHeap::new(), BinaryHeap::new());
         for name in children.filter(|name| self.filter.is_empty() || name.contains(self.filter)) {
             page.matching += 1;
@@ -94,7 +94,7 @@ impl Wanted<'_> {
         }
     }
 
-    /// Until then, `first` counts the names of the page itself if it ends before others.
+    /// Corrects `first`, which includes the page's own names when paging backwards.
     fn finish(&self, page: Page) -> Page {
         let own = if self.before.is_empty() { 0 } else { page.names.len() };
         Page { first: page.first - own, ..page }
@@ -203,8 +203,8 @@ pub fn edit(
     let (Some(path), Some(what)) = (query.path.as_deref(), query.action.as_deref()) else {
         return refuse(400, "The parameters `path` and `do` are required.");
     };
-    // A browser sends its address and its certificate for a page of any site, but this field only
-    // for ours.
+    // CSRF protection: a cross-site request also has the browser's address and certificate, but
+    // cannot set this header.
     if !request
         .field("authorization")
         .is_some_and(|proof| proof.starts_with("digest ") || proof == "x509")
