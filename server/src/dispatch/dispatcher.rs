@@ -495,6 +495,10 @@ impl Dispatcher {
     /// Withdraws all queued transactions from this zxid on, because they cannot be logged. The core
     /// lock keeps new ones out meanwhile.
     pub fn refuse_log(&self, from: Zxid) {
+        debug_assert!(
+            self.links.is_none(),
+            "full-disk-withdraws: other servers may already have these proposals"
+        );
         let now = self.services.now();
         {
             let mut core = self.core();

@@ -141,6 +141,7 @@ impl Reactor {
 
     #[inline(always)]
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
+        debug_assert!(!front.is_held(slot), "told-before-expiry: sending without a lease");
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
         let outlet = &mut self.outputs.outlets[slot as usize];
         let (pending, sealed) = (outlet.output.pending_bytes(), connection.stream.sealed_bytes());

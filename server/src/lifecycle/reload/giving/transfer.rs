@@ -119,6 +119,9 @@ impl Exec<'_> {
         orders: &mut Orders,
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
+        let dispatcher = &self.server.dispatcher;
+        debug_assert!(!dispatcher.has_unapplied(), "stopped-quiet: commits are still unapplied");
+        debug_assert!(dispatcher.log.is_empty(), "resumed-exactly: the log queue is not flushed");
         reload::export_watches(fronts, ids, &mut state);
         for (id, it) in ids.iter().zip(&mut state.connections) {
             reactors[usize::from(id.front)].copy_buffers(id.slot, it);
@@ -222,7 +225,9 @@ impl Exec<'_> {
         let file = match write_state(state) {
             Ok(file) => file,
             Err(error) => {
-                return Refusal::Restart(format!("cannot save the reload state in memory: {error}"));
+                return Refusal::Restart(format!(
+                    "cannot save the reload state in memory: {error}"
+                ));
             }
         };
         info!("Reload: handing {} connections over to {path}", state.connections.len());
