@@ -179,7 +179,7 @@ pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
 /// writer has rolled the log, and is the caller or paused.
 ///
 /// # Errors
-/// The files are still corrupt.
+/// The files are still missing or corrupt.
 pub fn repair_without_quorum(
     dispatcher: &Dispatcher,
     snapshots: &SnapshotRequests,
@@ -198,7 +198,7 @@ pub fn repair_without_quorum(
     })
 }
 
-/// Replaces the corrupt files. Takes a snapshot only if they are part of the history.
+/// Replaces missing or corrupt files. Takes a snapshot only if they are part of the history.
 fn replace_damaged(
     dispatcher: &Dispatcher,
     take: impl FnOnce() -> io::Result<Taken>,
@@ -216,7 +216,7 @@ fn replace_damaged(
     store.finish_repair(&damage)
 }
 
-/// Saves the tree before an exit with corrupt files. Returns the outcome for the operator.
+/// Saves the tree before an exit with missing or corrupt files. Returns the text to log.
 pub fn rescue(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
     let mut store = unpoisoned(store.lock());
