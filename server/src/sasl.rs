@@ -1,5 +1,6 @@
-//! How clients authenticate: the options of all schemes, the SASL mechanism that the JAAS file asks
-//! for, and who its users are.
+//! Builds client authentication from the configuration: the enabled ACL schemes, the SASL mechanism
+//! of the JAAS file (DIGEST-MD5 or Kerberos), and the mapping of principals and certificates to
+//! ids.
 
 mod book;
 
@@ -29,7 +30,7 @@ use std::sync::{Arc, Mutex};
 /// The property that names the JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// The section that counts unless sasl.serverconfig names one.
+/// The default for `sasl.serverconfig`.
 const DEFAULT_SECTION: &str = "Server";
 
 /// Returns the options of all authentication schemes. `metrics` count the checks of the scheme
@@ -41,7 +42,7 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
     scheme_options_with_book(config, metrics).map(|(options, _)| options)
 }
 
-/// As [`scheme_options`], with the book in which the logins of clients are entered.
+/// Like [`scheme_options`], but also returns the registry of authenticated SASL users.
 pub(crate) fn scheme_options_with_book(
     config: &ServerConfig,
     metrics: &Metrics,
@@ -63,8 +64,8 @@ pub(crate) fn scheme_options_with_book(
         .is_some_and(|schemes| schemes.iter().any(|scheme| scheme == "sasl"));
     if enforces_sasl && login.is_none() {
         return Err(refusal(
-            "clients must authenticate by SASL, and no JAAS file says how; name one with a \
-             section Server in -Djava.security.auth.login.config",
+            "SASL authentication is required for clients but not configured; set \
+             -Djava.security.auth.login.config to a JAAS file with a Server section",
         ));
     }
     let logins = login.map(|login| logins(login, scheme, book.clone()));
@@ -106,10 +107,9 @@ impl NameObserver for NameChecks {
     }
 }
 
-/// Reads the file with the secret behind the passwords of sessions. A line end behind it, LF or
-/// CRLF, does not count.
+/// Reads the secret from which session passwords are derived. A trailing LF or CRLF is ignored.
 fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failure> {
-    /// As long as the passwords.
+    /// The length of a session password.
     const SHORTEST_BYTES: usize = 16;
     let Some(path) = &config.security.session_secret_file else { return Ok(None) };
     let refuse = |cause: String| {
@@ -121,14 +121,14 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
         secret.strip_suffix(b"\r\n").or_else(|| secret.strip_suffix(b"\n")).unwrap_or(&secret);
     if secret.len() < SHORTEST_BYTES {
         return Err(refuse(format!(
-            "the secret is too short; make one of {SHORTEST_BYTES} bytes or more, for instance \
-             with openssl rand -hex 32"
+            "the secret is too short; generate at least {SHORTEST_BYTES} bytes, for example with \
+             openssl rand -hex 32"
         )));
     }
     Ok(Some(SessionSecret::new(secret)))
 }
 
-/// Returns the scheme that makes identities of certificates.
+/// Returns the scheme that maps certificates to identities.
 pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
     X509Scheme {
         super_user: config.security.x509_super_user.clone(),
@@ -140,7 +140,10 @@ pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
 /// authenticates by certificate asks here.
 pub(crate) fn identify(scheme: &X509Scheme, certificate: &Certificate) -> Option<Vec<Identity>> {
     let report = |cause: &_| {
-        warn!("The certificate of {:?} gives no identity: {cause}", certificate.subject());
+        warn!(
+            "Client certificate {:?} has no usable x509 identity: {cause}",
+            certificate.subject()
+        );
     };
     scheme.id(certificate).inspect_err(report).ok().map(|id| scheme.identities(&id))
 }
@@ -176,14 +179,17 @@ pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
     Some(path.into())
 }
 
-/// Reads the JAAS file at this path, by which clients and other servers log in.
+/// Reads the JAAS file, which configures both client and quorum authentication.
 ///
 /// # Errors
 /// The file cannot be read. The text shows no password.
 pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, String> {
     let bytes = std::fs::read(path).map_err(|error| {
         if path.to_string_lossy().contains("://") || path.to_string_lossy().starts_with("jar:") {
-            format!("{JAAS_FILE}={}: only file: URLs are supported; name a file", path.display())
+            format!(
+                "{JAAS_FILE}={}: only file: URLs are supported; specify a local file",
+                path.display()
+            )
         } else {
             unreadable(JAAS_FILE, path, &error)
         }
@@ -197,8 +203,8 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
     })
 }
 
-/// Checks that the configuration of Kerberos which `-D` names can be read: the system's library
-/// takes a missing one for an empty one.
+/// Checks that `java.security.krb5.conf` is readable, because the Kerberos library silently treats
+/// a missing file as empty.
 ///
 /// # Errors
 /// It cannot be read, and no properties name realm and KDC in its place.
@@ -213,7 +219,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     }
 }
 
-/// How others log in to this server.
+/// The server side of a SASL mechanism.
 pub(crate) enum Acceptor {
     Digest(Arc<Users>),
     Kerberos(oxkeeper_kerberos::Acceptor),
@@ -230,8 +236,8 @@ impl Acceptor {
     }
 }
 
-/// Opens the first login of a section that `open` can, and logs what has no effect. `place` begins
-/// each message.
+/// Opens the first usable login module of a JAAS section, and warns about options without effect.
+/// `place` prefixes each message.
 ///
 /// # Errors
 /// No login can be opened. The message has the remarks, too, since a misspelled option may be the
@@ -254,7 +260,7 @@ pub(crate) fn open_section<T, E: fmt::Display>(
     let opened = opened.map_err(|error| {
         let parts: Vec<String> =
             [error.to_string()].into_iter().chain(section.remarks.drain(..)).collect();
-        Failure::unexpected(format!("{place}: {}", parts.join(". Besides, ")))
+        Failure::unexpected(format!("{place}: {}", parts.join(". Also, ")))
     })?;
     section.remarks.iter().for_each(|remark| warn!("{place}: {remark}"));
     Ok(opened)
@@ -264,22 +270,23 @@ pub(crate) fn open_section<T, E: fmt::Display>(
 fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
     match read_login(config, &path) {
-        // Nobody has named the file, so it may be meant for other programs.
+        // This is Java's default JAAS file, which may be meant for other applications.
         Err(failure) if config.security.sasl.jaas_file.is_none() => {
-            warn!("Clients cannot authenticate by SASL: {}", failure.message);
+            warn!("SASL authentication of clients is disabled: {}", failure.message);
             Ok(None)
         }
         login => login,
     }
 }
 
-/// As in Java, a file without the section `Server` is for others, such as the members' logins.
+/// As in ZooKeeper, a missing `Server` section is not an error: the file may be only for quorum
+/// authentication.
 fn read_login(
     config: &ServerConfig,
     path: &Path,
 ) -> Result<Option<(Acceptor, Authority)>, Failure> {
     let section = &config.security.sasl.section;
-    // Java's words for a file that it cannot read, too.
+    // ZooKeeper also uses this wording for an unreadable file.
     let missing = |cause: String| {
         Failure::unexpected(format!(
             "No JAAS configuration section named '{section}' was found in '{}'. {cause}",
@@ -288,7 +295,10 @@ fn read_login(
     };
     let jaas = read_jaas(config, path).map_err(missing)?;
     if section == DEFAULT_SECTION && jaas.section(section).is_none() {
-        info!("{} has no section Server: clients cannot authenticate by SASL", path.display());
+        info!(
+            "SASL authentication of clients is disabled: {} has no Server section",
+            path.display()
+        );
         return Ok(None);
     }
     let logins = jaas.logins(section).map_err(|error| match error {
@@ -336,7 +346,10 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
                 return Err(Failure::unexpected(format!("requireKerberosConfig=true: {error}")));
             }
             Err(error) => {
-                warn!("security.auth_to_local: the rule DEFAULT applies to nobody: {error}");
+                warn!(
+                    "Cannot determine the default Kerberos realm, so the DEFAULT rule of \
+                     security.auth_to_local matches no principal: {error}"
+                );
                 String::new()
             }
         }
@@ -345,12 +358,13 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
     } else {
         String::new()
     };
-    // Where no rule applies, Java takes the authorization id, which a client chooses freely.
+    // Where no rule applies, ZooKeeper takes the authorization id, which a client chooses freely.
     let unmapped =
         if uses_kerberos { Unmapped::with_rules(&options.rules) } else { Unmapped::WholeName };
     if uses_kerberos && unmapped == Unmapped::WholeName {
         info!(
-            "security.auth_to_local is empty: Kerberos clients are known by their whole principals"
+            "security.auth_to_local is empty: Kerberos clients are identified by their full \
+             principal names"
         );
     }
     let rules = PrincipalRules::parse(&options.rules, &realm, unmapped);
@@ -388,7 +402,7 @@ impl Logins for Passwords {
     }
 }
 
-/// GSSAPI. The library reads the keytab for each login, which may block.
+/// GSSAPI. The library reads the keytab for each authentication, which may block.
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,

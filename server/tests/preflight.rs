@@ -1,4 +1,4 @@
-//! `oxkeeper preflight` finds what keeps a server from starting, with the exit code of the start.
+//! Tests that `oxkeeper preflight` detects startup failures and reports the same exit codes.
 
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, ServerConfig};
@@ -167,9 +167,6 @@ fn each_port_in_use_is_named() {
     );
     assert_eq!(
         problems(check_ports(&config)),
-        [(
-            1,
-            format!("clientPort {free} is the port of admin.serverPort, too: change one of them")
-        )]
+        [(1, format!("clientPort {free} conflicts with admin.serverPort: change one of them"))]
     );
 }

@@ -1,5 +1,6 @@
-//! Keeps the files able to rebuild the tree: checks them, and replaces lost or corrupt ones with a
-//! snapshot from memory.
+//! Detects snapshots and transaction logs that are deleted or corrupted while the server runs, and
+//! repairs the data directory by writing a new snapshot from memory. Otherwise the loss would show
+//! only at the next restart, when the in-memory copy is gone.
 
 use crate::disk::last_committed::record;
 use crate::disk::snapshots::{SnapshotRequests, Taken};
@@ -30,7 +31,7 @@ pub enum Depth {
     Full,
 }
 
-/// A reload holds this lock until the exec, so that no repair is under way then.
+/// A reload holds this lock until the exec, so that no repair is in progress then.
 pub type SharedFileGuard = Arc<Mutex<FileGuard>>;
 
 pub struct FileGuard {
@@ -43,10 +44,10 @@ impl FileGuard {
         Arc::new(Mutex::new(Self { dispatcher, snapshots }))
     }
 
-    /// Checks the files, and repairs them if necessary. Health reports what is found.
+    /// Checks the files, repairs them if necessary, and updates the health status.
     ///
     /// # Errors
-    /// A start might not get the present state from the files.
+    /// A restart might not recover the current state from the files.
     pub fn ensure(&self, depth: Depth) -> io::Result<()> {
         let services = &self.dispatcher.services;
         let mut repairs = 0;
@@ -62,7 +63,7 @@ impl FileGuard {
                     self.store().release_space();
                     self.repair(true)
                 }),
-                _ => Err(io::Error::other("the files were damaged again")),
+                _ => Err(io::Error::other("more files were lost or corrupted during the repair")),
             };
             if let Err(error) = outcome {
                 let repair = Repair::Failed(error.to_string());
@@ -79,11 +80,11 @@ impl FileGuard {
             {
                 let (what, repair) = ("myid is missing".into(), Repair::Failed(error.to_string()));
                 services.health.set_file_damage(FileDamage { what, repair, ..damage });
-                return Err(io::Error::other(format!("myid cannot be restored: {error}")));
+                return Err(io::Error::other(format!("cannot restore myid: {error}")));
             }
             let (since_ms, repair) = (clock::now_ms(), Repair::Done);
             services.health.set_file_damage(FileDamage { since_ms, repair, ..damage });
-            info!("Data files are complete again");
+            info!("Data files are intact again");
         }
         Ok(())
     }
@@ -148,7 +149,7 @@ impl FileGuard {
 
     fn pause_writer(&self) -> io::Result<PausedWriter> {
         let paused = PausedWriter::wait_for(&self.dispatcher, TIMEOUT);
-        paused.ok_or_else(|| io::Error::other("the log disk is full or stalled"))
+        paused.ok_or_else(|| io::Error::other("the transaction log disk is full or stalled"))
     }
 
     fn store(&self) -> MutexGuard<'_, Store> {
@@ -168,7 +169,7 @@ pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
     let found = FileDamage { what: damage.to_string(), since_ms, repair: Repair::Running };
     if earlier.is_none() {
-        warn!("Data files are damaged: {damage}. Trying to repair them");
+        warn!("Data files are missing or corrupt: {damage}. Trying to repair them");
         health.set_file_damage(found.clone());
     }
     (found, earlier.is_some())
@@ -178,7 +179,7 @@ pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
 /// writer has rolled the log, and is the caller or paused.
 ///
 /// # Errors
-/// The files are still damaged.
+/// The files are still missing or corrupt.
 pub fn repair_without_quorum(
     dispatcher: &Dispatcher,
     snapshots: &SnapshotRequests,
@@ -193,11 +194,11 @@ pub fn repair_without_quorum(
     }
     replace_damaged(dispatcher, || match committed {
         Some(zxid) => snapshots.take_at(dispatcher, zxid),
-        None => Err(io::Error::other("a snapshot needs a quorum")),
+        None => Err(io::Error::other("cannot take a snapshot without a quorum")),
     })
 }
 
-/// Replaces the damaged files. Takes a snapshot only if they are part of the history.
+/// Replaces missing or corrupt files. Takes a snapshot only if they are part of the history.
 fn replace_damaged(
     dispatcher: &Dispatcher,
     take: impl FnOnce() -> io::Result<Taken>,
@@ -215,7 +216,7 @@ fn replace_damaged(
     store.finish_repair(&damage)
 }
 
-/// Saves the tree before an exit with damaged files. Returns the outcome for the operator.
+/// Saves the tree before an exit with missing or corrupt files. Returns the text to log.
 pub fn rescue(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
     let mut store = unpoisoned(store.lock());
@@ -226,9 +227,10 @@ pub fn rescue(dispatcher: &Dispatcher) -> String {
     let end = config.snapshot_end(zxid, tree.digest());
     match store.rescue_writer(zxid).and_then(|writer| write_whole(&mut tree, writer, end)) {
         Ok(file) => format!(
-            "The tree was saved as {}, which no start loads. Restore it if no other copy exists",
+            "The in-memory data was saved as {}, which is not loaded at startup. Restore it if no \
+             other copy exists",
             config.directories().snapshots().join(file.name).display()
         ),
-        Err(error) => format!("The tree could not be saved: {error}"),
+        Err(error) => format!("The in-memory data could not be saved: {error}"),
     }
 }

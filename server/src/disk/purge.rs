@@ -1,6 +1,7 @@
-//! Deletes the snapshots and logs that newer, verified snapshots replace (`autopurge`).
+//! Implements `autopurge`: deletes old snapshots and transaction logs, but only after the retained
+//! snapshots have been read back and verified.
 //!
-//! Elections and synchronisations need the store, so it is locked for one file at a time.
+//! Elections and learner syncs also need the store, so it is locked for one file at a time.
 
 use crate::disk::pacing::Pacer;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -21,7 +22,7 @@ const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub fn purge(dispatcher: &Dispatcher) {
     info!("Purge task started.");
     if let Err(error) = verify_and_remove(dispatcher) {
-        warn!("The purge could not be done: {error}");
+        warn!("Failed to purge old snapshots and transaction logs: {error}");
     }
     info!("Purge task completed.");
 }
@@ -32,7 +33,7 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     let store = || unpoisoned(services.store.lock());
     let mut pacer = Pacer::new(dispatcher);
     let mut pause = || match services.is_stopping() {
-        true => Err(io::Error::other("the server is being stopped")),
+        true => Err(io::Error::other("the server is shutting down")),
         false => Ok(pacer.pause(PAUSE_PERCENT)),
     };
     loop {

@@ -1,10 +1,9 @@
-//! Restores a snapshot that the AdminServer receives. It is received and checked while the server
-//! runs. Then the server stops, the snapshot replaces all files, and the server starts again in the
-//! same process.
+//! Implements the AdminServer's `restore` command. The uploaded snapshot is stored and verified
+//! while the server keeps running. The server then stops, installs it, and restarts in the same
+//! process. The old files are moved aside.
 //!
-//! Java replaces the database under its connections, and keeps logs that do not follow it. Here
-//! connections are closed for a moment, and the files match what is served. The old files are kept
-//! aside.
+//! ZooKeeper swaps the database under live connections and keeps logs that no longer match it.
+//! Restarting disconnects clients briefly, but guarantees that the files match the served data.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
@@ -40,14 +39,14 @@ pub struct Staged {
     pub zxid: Zxid,
 }
 
-/// Stops the server in favour of a staged snapshot.
+/// Asks the main thread to stop the server and install a staged snapshot.
 pub struct RestoreRequest {
     staged: Mutex<Option<Staged>>,
     signals: Handle,
 }
 
 impl RestoreRequest {
-    /// `signals` are those that the server waits for: closing them ends it.
+    /// The main thread waits on `signals`, so closing that handle stops the server.
     pub fn new(signals: Handle) -> Self {
         Self { staged: Mutex::default(), signals }
     }
@@ -62,11 +61,10 @@ impl RestoreRequest {
     }
 }
 
-/// Receives a snapshot and checks all of it.
+/// Receives a snapshot and verifies it completely.
 ///
 /// # Errors
-/// The bytes are no snapshot, their sender is too slow, the server is stopping, or the disk has
-/// failed.
+/// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
@@ -86,9 +84,9 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
     let mut piece = vec![0; PIECE_BYTES];
     let mut received_at = Instant::now();
     loop {
-        // The rest could take an hour.
+        // A slow upload must not delay the shutdown.
         if services.is_stopping() {
-            return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is being stopped"));
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is shutting down"));
         }
         match from.read(&mut piece) {
             Ok(0) => return file.sync_all(),
@@ -115,20 +113,20 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
     let end = reader.finish()?;
     let zxid = end
         .last_zxid
-        .ok_or_else(|| invalid("the snapshot does not say of which zxid it is".to_owned()))?;
+        .ok_or_else(|| invalid("the snapshot does not record its last zxid".to_owned()))?;
     if let Some(digest) = end.digest.filter(|digest| {
         config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
     }) && digest.digest != tree.digest()
     {
         return Err(invalid(format!(
-            "the digest of the snapshot is {:#x}, and it says {:#x}",
+            "snapshot digest mismatch: computed {:#x}, expected {:#x}",
             tree.digest(),
             digest.digest
         )));
     }
     let bytes = fs::metadata(&path)?.len();
     info!(
-        "The snapshot {zxid} to be restored has come: {bytes} bytes, {} znodes, {} sessions",
+        "Received snapshot {zxid} for restore: {bytes} bytes, {} znodes, {} sessions",
         tree.node_count(),
         tree.session_count()
     );
@@ -156,7 +154,8 @@ pub fn install(dispatcher: &Dispatcher, staged: &Staged) -> io::Result<()> {
     File::open(&directory)?.sync_all()?;
     unpoisoned(dispatcher.services.store.lock()).adopt_restored(zxid)?;
     info!(
-        "Restored to {}, which follows {zxid}: the files from before were put aside",
+        "Restored snapshot {}; new transactions continue after zxid {zxid}. The previous data \
+         files were moved aside",
         staged.zxid
     );
     Ok(())

@@ -1,5 +1,6 @@
-//! Bounds the memory of a leader whose log is behind. Its followers can commit without it, so
-//! nothing else limits the transactions that wait for its disk.
+//! Makes a leader step down when its own transaction log falls too far behind. The followers can
+//! form a quorum without the leader's ACK, so its queue of unwritten transactions could otherwise
+//! grow until memory runs out.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use log::warn;
@@ -27,7 +28,11 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
         peer.role() == Role::Leading && peer.is_serving() && !peer.is_handing_over()
     };
     if must_resign {
-        warn!("The transaction log is {} MiB behind; giving up the leadership", bytes >> 20);
+        warn!(
+            "Stepping down as leader: {} MiB of transactions are waiting to be written to the \
+             local transaction log",
+            bytes >> 20
+        );
         let resign = Input::HandOver { departure: Departure::Resign, to: None };
         dispatcher.handle(services.now(), [resign]);
     }

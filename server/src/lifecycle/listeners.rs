@@ -1,4 +1,5 @@
-//! Binds the ports for clients.
+//! Binds `clientPort` and `secureClientPort` at startup, or reuses the sockets inherited from a
+//! reload. Bind errors name the option to change.
 
 use crate::clients::client_port::limits_of;
 use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
@@ -9,12 +10,12 @@ use oxkeeper_net::{ConnectionLimits, Listener};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The ports for clients.
+/// The client ports.
 pub struct Listeners {
     pub plain: Option<Listener>,
-    /// Takes TLS alone.
+    /// The TLS-only port.
     pub secure: Option<Listener>,
-    /// Those of the plain port.
+    /// The connection limits of the plaintext port.
     pub limits: Arc<ConnectionLimits>,
 }
 
@@ -52,8 +53,8 @@ impl Listeners {
         match (address(&self.plain), address(&self.secure)) {
             (Some(plain), Some(secure)) => format!("{begins} {plain}, and with TLS on {secure}"),
             (Some(plain), None) => format!("{begins} {plain}"),
-            (None, Some(secure)) => format!("{begins} {secure}, with TLS alone"),
-            (None, None) => "Serving the other members, without a port for clients".to_owned(),
+            (None, Some(secure)) => format!("{begins} {secure} (TLS only)"),
+            (None, None) => "Started without a client port".to_owned(),
         }
     }
 }
@@ -62,7 +63,7 @@ pub fn port_of(listener: Option<&Listener>) -> Option<u16> {
     listener.and_then(|listener| listener.local_address().ok()).map(|address| address.port())
 }
 
-/// Binds a port for clients. `option` has its number.
+/// Binds the client port that `option` configures.
 fn bind(
     config: &ServerConfig,
     sockets: &mut Sockets,
@@ -71,19 +72,23 @@ fn bind(
     option: &str,
 ) -> Result<Listener, Failure> {
     if let Some(inherited) = sockets.take(option) {
-        return Listener::adopt(inherited).map_err(Failure::of("an inherited port"));
+        return Listener::adopt(inherited)
+            .map_err(Failure::of("cannot reuse a listening socket after the reload"));
     }
     info!("binding to port {shown}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
         let remedy = match error.kind() {
             std::io::ErrorKind::AddrInUse => {
-                format!(": another program listens there; end it, or change {option}")
+                format!("; stop the process that listens on this port, or change {option}")
             }
             std::io::ErrorKind::AddrNotAvailable => {
-                format!(": this machine does not have the address now; see {option}Address")
+                format!("; the address is not assigned to this machine, so check {option}Address")
             }
             std::io::ErrorKind::PermissionDenied => {
-                format!(": ports below 1024 need a privilege; change {option}")
+                format!(
+                    "; ports below 1024 require CAP_NET_BIND_SERVICE, so grant it or change \
+                     {option}"
+                )
             }
             _ => String::new(),
         };

@@ -1,8 +1,8 @@
-//! Remembers who has logged in by SASL, so that a reload can judge each login anew.
+//! A registry of the users and principals that have authenticated by SASL, so that a reload can
+//! revalidate them against the new configuration.
 //!
-//! A connection keeps only its id, which rules have made of a user's or principal's name. The
-//! book has the names. Several names may have one id, and their connections then stay or go
-//! together.
+//! A connection stores only its mapped id, so the original names are kept here. If several names
+//! map to one id and any of them fails revalidation, all connections with that id are closed.
 
 use crate::system::locks::unpoisoned;
 use base64::Engine as _;
@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// What vouches for the names of clients.
+/// The credentials against which clients are authenticated.
 pub enum Authority {
-    /// Clients cannot log in.
+    /// SASL is disabled.
     Nobody,
     Passwords(Arc<Users>),
     Keytab {
@@ -37,7 +37,7 @@ impl Authority {
 pub struct LoginBook {
     authority: Authority,
     scheme: Arc<SaslScheme>,
-    /// Only those who have proven their names get in, so the users or the KDC bound it.
+    /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
     names: Mutex<BTreeSet<String>>,
 }
 
@@ -52,13 +52,13 @@ impl LoginBook {
         Arc::new(Self { authority, scheme, names: Mutex::default() })
     }
 
-    /// Returns an acceptor that enters its client in this book.
+    /// Wraps an acceptor so that it records each authenticated name.
     pub fn watch(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
         Box::new(Watched { acceptor, book: self.clone() })
     }
 
-    /// Describes the logins behind these ids for [`Self::judge`] of the next program. Adds the
-    /// Kerberos replay cache, so that a reload makes no used token valid again.
+    /// Serialises the users with these ids for [`Self::judge`] in the new binary. Includes the
+    /// Kerberos replay cache, so that used tokens cannot be replayed after a reload.
     pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
@@ -76,8 +76,8 @@ impl LoginBook {
         json!({"logins": logins, "keytab": keytab, "replay_cache": replay_cache})
     }
 
-    /// Judges the logins that the previous program has described, and enters those that still
-    /// hold. Returns each id, with the reason if its connections have to be closed.
+    /// Revalidates the users from before a reload, and records those that are still valid. Returns
+    /// each id, with a reason if its connections must be closed.
     pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
         // Versions before 0.3.0 send none.
         let replay_cache = described["replay_cache"].as_str().unwrap_or_default();
@@ -100,11 +100,15 @@ impl LoginBook {
 
     fn objection_to_keytab(&self, before: &Value) -> Option<&'static str> {
         match &self.authority {
-            Authority::Nobody => Some("clients can no longer log in by SASL"),
-            Authority::Passwords(_) => (!before.is_null()).then_some("Kerberos is switched off"),
-            Authority::Keytab { .. } if before.is_null() => Some("logins now need Kerberos"),
+            Authority::Nobody => Some("SASL authentication is now disabled"),
+            Authority::Passwords(_) => {
+                (!before.is_null()).then_some("Kerberos authentication is now disabled")
+            }
+            Authority::Keytab { .. } if before.is_null() => {
+                Some("SASL authentication now requires Kerberos")
+            }
             Authority::Keytab { principal, .. } if before["principal"] != **principal => {
-                Some("the server has another Kerberos principal")
+                Some("the server's Kerberos principal has changed")
             }
             Authority::Keytab { keys, .. } => {
                 // A rotation appends keys, and tickets for the earlier ones stay valid.
@@ -120,15 +124,15 @@ impl LoginBook {
         match (login["password"].as_str(), self.hash(name)) {
             (Some(_), None) => return Some("its SASL user has been removed"),
             (Some(before), Some(now)) if before != now => {
-                return Some("its SASL user has another password");
+                return Some("the password of its SASL user has changed");
             }
             _ => {}
         }
         match self.rights_of(name) {
             Some((id, is_super)) if login["id"] == *id => {
-                (login["is_super"] != is_super).then_some("superUser has changed for it")
+                (login["is_super"] != is_super).then_some("superUser has changed for this user")
             }
-            _ => Some("the rules for names no longer give it the same id"),
+            _ => Some("the principal mapping rules no longer give it the same SASL id"),
         }
     }
 
@@ -208,11 +212,11 @@ mod tests {
         let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
         for (authority, super_users, expected) in [
             (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
-            (passwords(r#"user_a="9" user_b="2""#), &[], "another password"),
+            (passwords(r#"user_a="9" user_b="2""#), &[], "password of its SASL user"),
             (passwords(r#"user_b="2""#), &[], "removed"),
             (passwords(r#"user_a="1""#), &["a"], "superUser"),
-            (keytab("zk/h", "keys"), &[], "need Kerberos"),
-            (Authority::Nobody, &[], "no longer log in"),
+            (keytab("zk/h", "keys"), &[], "requires Kerberos"),
+            (Authority::Nobody, &[], "SASL authentication is now disabled"),
         ] {
             let found = objection(&before, "a", &book(authority, false, super_users));
             assert!(found.contains(expected), "{found:?} instead of {expected:?}");
@@ -224,11 +228,11 @@ mod tests {
         for (name, authority, removes_host, expected) in [
             ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
             ("app@A", keytab("zk/h", "keys"), true, "none"),
-            ("app/h@A", keytab("zk/h", "keys"), true, "same id"),
+            ("app/h@A", keytab("zk/h", "keys"), true, "same SASL id"),
             ("app@A", keytab("zk/h", "other keys"), false, "replaced"),
             ("app@A", keytab("zk/h", "key"), false, "replaced"),
-            ("app@A", keytab("zk/g", "keys"), false, "another Kerberos principal"),
-            ("app@A", passwords(r#"user_app="1""#), false, "switched off"),
+            ("app@A", keytab("zk/g", "keys"), false, "Kerberos principal has changed"),
+            ("app@A", passwords(r#"user_app="1""#), false, "Kerberos authentication is now"),
         ] {
             let before = book(keytab("zk/h", "keys"), false, &[]);
             let found = objection(&before, name, &book(authority, removes_host, &[]));

@@ -1,4 +1,6 @@
-//! How a reactor gets new connections.
+//! Accepts client connections and registers them with a reactor's event loop. The first reactor
+//! owns the listeners: it distributes plaintext connections round-robin, and passes those from the
+//! secure port to the TLS handshake threads.
 
 use super::*;
 
@@ -27,9 +29,8 @@ impl Reactor {
                 && let Some(more) = self.crowd_gate.pass(now.mono_ms)
             {
                 warn!(
-                    "Too many connections at once: the one from {} is closed, since its reactor is \
-                     far behind. Give the server more processors, or set \
-                     connection_throttle_tokens{more}",
+                    "Closing the new connection from {}: its client I/O thread is overloaded. Add \
+                     CPUs, or set connection_throttle_tokens{more}",
                     JavaAddress(peer)
                 );
             }
@@ -37,7 +38,7 @@ impl Reactor {
         self.ports.plain.iter_mut().for_each(|port| port.accept_at(now.mono_ms));
     }
 
-    /// Accepts new connections on the port for TLS, and has their handshakes made.
+    /// Accepts connections on the secure port and submits them for their TLS handshakes.
     pub(super) fn accept_secure(&mut self, now: Now) {
         let (Some(port), Some(handshakes)) = (&mut self.ports.secure, &self.helpers.handshakes)
         else {
@@ -78,7 +79,10 @@ impl Reactor {
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = accepted.stream.register(&self.registry, Token(slot as usize), interest)
         {
-            warn!("The connection from {} cannot be polled: {error}", JavaAddress(accepted.peer));
+            warn!(
+                "Cannot poll the connection from {}; closing it: {error}",
+                JavaAddress(accepted.peer)
+            );
             front.closed(slot);
             return None;
         }

@@ -1,4 +1,6 @@
-//! How the transaction writer leaves a lost log, or waits until it can begin a new one.
+//! Stops appends to a transaction log that was deleted or replaced while the server ran. The writer
+//! rolls to a new file, or waits until it can create one, so that it does not keep acknowledging
+//! writes that a restart would lose.
 
 use super::{TransactionWriter, die};
 use crate::system::locks::unpoisoned;
@@ -21,7 +23,7 @@ impl TransactionWriter {
         may_append
     }
 
-    /// Returns whether it was requested.
+    /// Rolls the log if a repair has asked for it, and returns whether it did.
     pub(super) fn roll_if_requested(&mut self) -> bool {
         let gate = &self.dispatcher.services.log_gate;
         if !gate.must_roll() {
@@ -37,7 +39,8 @@ impl TransactionWriter {
     #[inline]
     fn is_blocked(&mut self) -> bool {
         let services = &self.dispatcher.services;
-        // A failure to create the next log would end the process, and with it the only copy.
+        // Failing to create the next log would exit the process, which may hold the only copy of
+        // the data.
         services.log_gate.is_held()
             || (self.ledger.log().current_bytes() == 0 && !services.config.log_dir().exists())
     }
@@ -45,7 +48,10 @@ impl TransactionWriter {
     #[cold]
     fn wait_at_gate(&mut self, first: Zxid) -> bool {
         let dispatcher = self.dispatcher.clone();
-        warn!("The transaction log is lost: no write is acknowledged until a new one can be begun");
+        warn!(
+            "The transaction log is missing or was replaced: no writes are acknowledged until a \
+             new log file can be created"
+        );
         if let Some(check_files) = &*unpoisoned(dispatcher.milestones.lock()) {
             let _ = check_files.send(());
         }
@@ -61,7 +67,7 @@ impl TransactionWriter {
             }
             std::thread::sleep(INTERVAL);
         }
-        info!("The transaction log can be written again");
+        info!("The transaction log is writable again");
         dispatcher.handle(dispatcher.services.now(), is_refused.then_some(Input::SpaceIsBack));
         !is_refused
     }

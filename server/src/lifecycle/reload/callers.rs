@@ -1,8 +1,9 @@
-//! Both ends of the socket over which `oxkeeper reload` learns whether a process can be reloaded,
-//! and what has become of the reload.
+//! The control socket between the `oxkeeper reload` command and the server, with both sides of its
+//! protocol.
 //!
-//! The server greets a caller with one line. After the next reload that begins, it writes the
-//! caller's exit code on a line of its own, then the text to print, and closes the connection.
+//! The server sends a greeting line, which tells the command that SIGUSR2 is safe to send. After
+//! the next reload attempt, the server sends an exit code on one line, then the text to print, and
+//! closes the connection.
 
 use super::Refusal;
 use crate::system::locks::unpoisoned;
@@ -17,9 +18,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const GREETING: &str = "ready for SIGUSR2\n";
-/// Begins the line of a result that names the binary.
+/// Prefix of the result line that names the binary. The command parses it, also across versions.
 const RUNNING: &str = "The server runs ";
-/// Bound on the callers that wait. A new one replaces the oldest.
+/// Limit on the callers that wait. A new one replaces the oldest.
 const MOST_WAITING: usize = 32;
 /// Pause after a failed accept or call.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -29,7 +30,7 @@ const EXIT_RESTART: u8 = 3;
 const EXIT_NO_PROCESS: u8 = 4;
 const EXIT_NO_RESULT: u8 = 5;
 
-/// What has become of a reload.
+/// The result of a reload.
 #[derive(Debug)]
 pub struct Outcome {
     /// The exit code of `oxkeeper reload`: 0 if it is done.
@@ -39,7 +40,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The outcome that the new program reports. `failure` is why it does not serve as before.
+    /// The outcome that the new binary reports. `failure` is why it does not serve as before.
     pub(super) fn replaced(
         failure: Option<&str>,
         pause_ms: u64,
@@ -49,7 +50,9 @@ impl Outcome {
         let counts = format!("{kept} connections kept, {closed} closed");
         let (exit_code, result) = match failure {
             None => (0, format!("Reloaded after a pause of {pause_ms} ms: {counts}")),
-            Some(why) => (EXIT_NO_RESULT, format!("Reload failed: {why}. See its log\n{counts}")),
+            Some(why) => {
+                (EXIT_NO_RESULT, format!("Reload failed: {why}. See the server log\n{counts}"))
+            }
         };
         Self { exit_code, text: format!("{result}\n{RUNNING}{}", this_binary()) }
     }
@@ -58,14 +61,16 @@ impl Outcome {
         let (exit_code, advice) = match refusal {
             Refusal::Broken(_) => (
                 EXIT_BROKEN,
-                "\nThe server goes on as it was. Correct this first: a restart would fail",
+                "\nThe server keeps running unchanged. Fix this error first: a restart would fail \
+                 too",
             ),
             Refusal::Files(_) => (
                 EXIT_BROKEN,
-                "\nThe server keeps running. Do not restart it: it may hold the only good copy",
+                "\nThe server keeps running. Do not restart it: it may hold the only good copy of \
+                 the data in memory",
             ),
             Refusal::Restart(_) | Refusal::Busy(_) => {
-                (EXIT_RESTART, "\nThe server goes on as it was. Restart it instead")
+                (EXIT_RESTART, "\nThe server keeps running unchanged. Restart it instead")
             }
             Refusal::Stopped => (EXIT_NO_RESULT, ""),
         };
@@ -83,7 +88,7 @@ fn this_binary() -> String {
     format!("Oxkeeper {} from {}", oxkeeper_monitor::version::OXKEEPER, path.display())
 }
 
-/// The server's end.
+/// The server's side of the control socket.
 pub struct Callers {
     /// `None` if the system has no such sockets. The signal may still work.
     listener: Option<Arc<UnixListener>>,
@@ -91,7 +96,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// Greets callers from now on. `inherited` are an earlier program's socket and callers.
+    /// Greets callers from now on. `inherited` are the previous binary's socket and callers.
     pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();
         let listener = listener.or_else(|| exec::listen_for_callers().ok()).map(Arc::new);
@@ -104,12 +109,12 @@ impl Callers {
         Self { listener, waiting }
     }
 
-    /// Returns the callers for whom a reload that begins now counts.
+    /// Takes the callers that will get the result of a reload starting now.
     pub fn take_waiting(&self) -> Vec<UnixStream> {
         std::mem::take(&mut self.lock())
     }
 
-    /// Returns those who have called since. Nobody is greeted while they are locked.
+    /// Locks the list of callers that connected since then, which also blocks new greetings.
     pub fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
         unpoisoned(self.waiting.lock())
     }
@@ -151,18 +156,21 @@ pub fn tell(callers: Vec<UnixStream>, outcome: &Outcome) {
     }
 }
 
-/// Reloads the server with this process id, and waits for the outcome. With `only_asks`, it only
-/// finds out whether the process knows how. A process that does not is sent no signal.
+/// Reloads the server with this process id and waits for the result. With `only_asks`, only checks
+/// that it supports reloads. A process that does not is never signalled.
 pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome {
     let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
-        return Outcome::no_process(format!("{process} is no process id"));
+        return Outcome::no_process(format!("Invalid process id: {process}"));
     };
     let begun = Instant::now();
     let error = loop {
         if let Err(error) = test_kill_process(pid) {
             return Outcome::no_process(match error {
                 Errno::SRCH => format!("Process {process} is not running"),
-                _ => format!("Process {process}: {error}; run this as root or as its user"),
+                _ => format!(
+                    "Cannot signal process {process}: {error}; run this as root or as the \
+                     server's user"
+                ),
             });
         }
         match call(pid, only_asks, limit.saturating_sub(begun.elapsed())) {
@@ -176,19 +184,27 @@ pub fn request_reload(process: u32, only_asks: bool, limit: Duration) -> Outcome
         ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
             EXIT_RESTART,
             format!(
-                "Process {process} cannot be reloaded: it is ZooKeeper, Oxkeeper 0.1.0 or \
-                 another program, or it runs in another container or not on Linux. No signal was \
-                 sent. Restart the server instead"
+                "Process {process} cannot be reloaded: it is not an Oxkeeper server of version \
+                 0.2.0 or later, runs in another container, or does not run on Linux. No signal \
+                 was sent. Restart the server instead"
             ),
         ),
         ErrorKind::WouldBlock | ErrorKind::TimedOut => (
             EXIT_NO_RESULT,
-            format!("No result after {} ms: see the log of process {process}", limit.as_millis()),
+            format!(
+                "Timed out after {} ms waiting for the reload result: see the log of process \
+                 {process}",
+                limit.as_millis()
+            ),
         ),
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
-            (EXIT_NO_RESULT, format!("Process {process} has ended without a result: see its log"))
-        }
-        _ => (EXIT_NO_RESULT, format!("No result from process {process}: {error}")),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => (
+            EXIT_NO_RESULT,
+            format!("Process {process} exited before reporting the reload result: see its log"),
+        ),
+        _ => (
+            EXIT_NO_RESULT,
+            format!("Cannot get the reload result from process {process}: {error}"),
+        ),
     };
     Outcome { exit_code, text }
 }
@@ -219,8 +235,8 @@ fn call(pid: Pid, only_asks: bool, limit: Duration) -> io::Result<Option<Outcome
     let own = this_binary();
     if text.lines().filter_map(|line| line.strip_prefix(RUNNING)).any(|binary| binary != own) {
         text += &format!(
-            "\nWarning: this command is {own}. A server reloads the path that it was started with; \
-             restart it to change that path"
+            "\nWarning: this command is a different binary, {own}. A reload runs the binary at \
+             the path that the server was started from; restart the server to change that path"
         );
     }
     Ok(Some(Outcome { exit_code, text }))

@@ -1,8 +1,9 @@
-//! Runs the new program as a child, which says whether it could take over.
+//! The pre-reload check: runs the new binary as a child process to verify that it could take over,
+//! because a failure after the exec cannot be undone.
 //!
-//! The child gets the arguments of the start, and a question on standard input. It makes the checks
-//! of a start, writes no file, and prints its verdict. Question and verdict are JSON, to which
-//! later releases may only add.
+//! The child gets the server's original arguments, and a description of the running server on
+//! standard input. It runs the startup checks without writing any file, and prints its verdict.
+//! Both messages are JSON, and later releases may only add fields.
 
 use super::origin::{CHECK_FLAG, Program, cannot_run};
 use super::{Orders, Refusal, ensemble, parcel, ports};
@@ -26,17 +27,17 @@ use std::path::Path;
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Begins the line with the verdict.
+/// Prefix of the output line that holds the verdict.
 const MARK: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
 const LIMIT: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(2);
 const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
-/// So much of the output of a program without a verdict is quoted.
+/// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
 
-/// Returns the question of a running server. `content` is its zoo.cfg as it is now, and `held` are
-/// its listening sockets. `members` may differ from those of its start after a reconfiguration.
+/// Builds the child's input. `content` is the current zoo.cfg, `held` are the listening sockets,
+/// and `members` is the active membership, which a reconfiguration may have changed.
 pub fn question(
     config: &ServerConfig,
     members: &Config,
@@ -56,7 +57,8 @@ pub fn question(
     })
 }
 
-/// Describes what only a restart can change.
+/// Lists the settings that only a restart can change. The labels are compared across versions, so
+/// they must not be reworded.
 fn fixed(config: &ServerConfig) -> Value {
     let real = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
     let my_id = config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0.to_string());
@@ -68,10 +70,10 @@ fn fixed(config: &ServerConfig) -> Value {
     ])
 }
 
-/// Has the program answer the question.
+/// Runs the new binary's check on this input.
 pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
     let broken =
-        |what: String| Refusal::Broken(format!("the program {} {what}", program.path.display()));
+        |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
     let prepare = || {
         let (mut input, output) = (memory_file()?, memory_file()?);
         input.write_all(question.to_string().as_bytes())?;
@@ -81,12 +83,12 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
         io::Result::Ok((command, output))
     };
     let (mut command, mut output) = prepare()
-        .map_err(|error| Refusal::Restart(format!("there is no file in memory: {error}")))?;
+        .map_err(|error| Refusal::Restart(format!("cannot create an in-memory file: {error}")))?;
     let spawned = command.process_group(0).spawn();
     let mut child = spawned.map_err(|error| cannot_run(program.path, &error))?;
     let ended = wait(&mut child, &output, orders);
     if ended.is_err() {
-        // The group has the children of a script, too.
+        // Kill the whole group, in case the binary is a wrapper script.
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         let _ = child.wait();
     }
@@ -97,15 +99,15 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
         Verdict::Refusal(refusal) => refusal,
         Verdict::Earlier => Refusal::Restart(format!(
-            "the program {} is Oxkeeper 0.1.0, which cannot take over",
+            "the binary {} is Oxkeeper 0.1.0, which does not support reloads",
             program.path.display()
         )),
         Verdict::None(what) => broken(what),
     })
 }
 
-/// Returns how the child has ended, if that is known. The error is what is wrong with it, or `None`
-/// if the server has to stop.
+/// Waits for the child and returns its exit status, if known. The error describes its misbehaviour,
+/// or is `None` if the server is shutting down.
 fn wait(
     child: &mut Child,
     output: &File,
@@ -122,10 +124,13 @@ fn wait(
             return Err(None);
         }
         if begun.elapsed() > LIMIT {
-            return Err(Some(format!("has not finished its check in {} s", LIMIT.as_secs())));
+            return Err(Some(format!(
+                "did not finish the pre-reload check within {} s",
+                LIMIT.as_secs()
+            )));
         }
         if output.metadata().is_ok_and(|file| file.len() > LONGEST_OUTPUT_BYTES) {
-            return Err(Some("prints without end".to_owned()));
+            return Err(Some("printed too much output during the pre-reload check".to_owned()));
         }
         std::thread::sleep(INTERVAL);
     }
@@ -135,9 +140,9 @@ fn wait(
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Refusal(Refusal),
-    /// It is Oxkeeper 0.1.0, which knows no reloads.
+    /// The binary is Oxkeeper 0.1.0, which does not support reloads.
     Earlier,
-    /// What the child has done instead of giving one.
+    /// The child printed no verdict. The text describes what happened instead.
     None(String),
 }
 
@@ -151,7 +156,7 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
         Some(_) => return Err(Verdict::Refusal(Refusal::Restart(reason()))),
         None => {}
     }
-    // The second is its answer under the name of the container's script.
+    // 0.1.0 prints the second form when it is invoked as the container's `zkServer.sh`.
     let usages =
         [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
     if usages.iter().any(|usage| output.starts_with(usage)) {
@@ -160,10 +165,12 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<(), Verdict>
     let status = status.map_or(String::new(), |status| format!(" ({status})"));
     let quoted: String = output.trim().chars().take(QUOTED_CHARACTERS).collect();
     let quoted = if quoted.is_empty() { quoted } else { format!(": {quoted:?}") };
-    Err(Verdict::None(format!("is no Oxkeeper, or is damaged: it gave no verdict{status}{quoted}")))
+    Err(Verdict::None(format!(
+        "is corrupt or is not Oxkeeper: the pre-reload check returned no result{status}{quoted}"
+    )))
 }
 
-/// The child's part: reads the question, and prints the verdict.
+/// The child's entry point: reads the input and prints the verdict.
 pub fn answer(request: Request) {
     let question = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
     let verdict = match judge(request, &question) {
@@ -182,14 +189,14 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     if question["are_files_verified"] != true {
         verify_files(question).map_err(Refusal::Broken)?;
     }
-    // What would keep a start from working comes first: a restart is no remedy then.
+    // Report startup errors first, because the refusals below recommend a restart.
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
     if !version("state").is_some_and(reload::understands)
         || version("parcel") != Some(parcel::VERSION)
     {
         return Err(Refusal::Restart(format!(
-            "the new program does not read this server's state, which has version {}.{}",
+            "the new binary does not support this server's reload state format (version {}.{})",
             question["state"], question["parcel"]
         )));
     }
@@ -200,7 +207,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     };
     let name = now[0].as_str().unwrap_or_default();
     Err(Refusal::Restart(format!(
-        "{name} has changed from {} to {}, which only a restart can do",
+        "{name} has changed from {} to {}, which requires a restart",
         before[1], now[1]
     )))
 }
@@ -220,7 +227,8 @@ fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
     let mut held: Vec<(String, SocketAddr)> =
         parcel::list(&question["ports"]).iter().filter_map(port).collect();
-    // A member starts without its AdminServer if need be. One that has it must not lose it so.
+    // An ensemble member can start without its AdminServer, but a reload must not lose a working
+    // one.
     let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);
     config.check_directories().map_err(|error| error.message)?;
     check_audit_file(config)?;
@@ -251,7 +259,7 @@ fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
         (false, false) => Err(rustix::io::Errno::NOTDIR),
         _ => rustix::fs::access(found, Access::WRITE_OK),
     };
-    access.map_err(|error| format!("the audit log {} cannot be opened: {error}", file.display()))
+    access.map_err(|error| format!("cannot open the audit log {}: {error}", file.display()))
 }
 
 #[cfg(test)]

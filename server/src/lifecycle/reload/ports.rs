@@ -1,4 +1,6 @@
-//! Which listening sockets a new configuration keeps, and whether its other ports can be bound.
+//! Matches the server's listening sockets to the ports of the new configuration during a reload.
+//! Unchanged ports keep their sockets. New ports are test-bound beforehand, so that a conflict
+//! refuses the reload instead of killing the server.
 
 use crate::lifecycle::listeners::has_plain_port;
 use crate::operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
@@ -14,7 +16,7 @@ pub struct Wanted {
     pub address: SocketAddr,
 }
 
-/// Returns the ports for clients and operators.
+/// Returns the client and admin ports.
 pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
     let at = |host: Option<IpAddr>, port| {
         SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
@@ -34,8 +36,8 @@ pub fn wanted(config: &ServerConfig) -> Vec<Wanted> {
 }
 
 impl Wanted {
-    /// Returns whether a socket that listens for this option can be used. Port 0 keeps what its
-    /// option has.
+    /// Returns whether the socket bound for `option` can be reused. Port 0 reuses the socket of the
+    /// same option.
     fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
         let is_same_host = match self.address.ip().is_unspecified() {
             true => {
@@ -64,7 +66,7 @@ pub fn assign(
     mut wanted: Vec<Wanted>,
     mut sockets: Vec<(String, TcpListener)>,
 ) -> Vec<(&'static str, TcpListener)> {
-    // An option that names a port comes before one that happens to have it.
+    // An explicit port number has priority over an ephemeral port that happens to match it.
     wanted.sort_by_key(|wanted| wanted.address.port() == 0);
     let find = |wanted: Wanted| {
         let serves = |(option, socket): &(String, TcpListener)| {
@@ -78,29 +80,29 @@ pub fn assign(
 /// Binds each new port for a moment. `held` are the ports of the running server, by option.
 ///
 /// # Errors
-/// The first port that the new program could not bind, and why.
+/// The first port that the new binary could not bind, and why.
 pub fn try_new(wanted: &[Wanted], held: &[(String, SocketAddr)]) -> Result<(), String> {
     for (at, new) in wanted.iter().enumerate() {
         let Wanted { option, mut address } = *new;
         let port = address.port();
         if let Some(other) = wanted[..at].iter().find(|other| collide(other.address, address)) {
             let other = other.option;
-            return Err(format!("{option} {port} is the port of {other}, too: change one of them"));
+            return Err(format!("{option} {port} conflicts with {other}: change one of them"));
         }
         if held.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
             continue;
         }
-        // The running server is in the way until the exec, so only the address can be tried.
+        // The running server holds this port until the exec, so only the address can be tested.
         if held.iter().any(|(_, bound)| collide(*bound, address)) {
             address.set_port(0);
         }
         if let Err(error) = Listener::bind(address, -1) {
             let remedy = match error.kind() {
                 ErrorKind::AddrInUse => {
-                    "end the program that listens there, or choose another port"
+                    "stop the process that listens on this port, or choose another port"
                 }
-                ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
-                _ => "choose an address of this machine",
+                ErrorKind::PermissionDenied => "ports below 1024 require CAP_NET_BIND_SERVICE",
+                _ => "use an address that is assigned to this machine",
             };
             return Err(format!("{option}: cannot bind to {}: {error}; {remedy}", new.address));
         }
@@ -141,7 +143,7 @@ mod tests {
             (Wanted { option: CLIENTS, address: taken }, Wanted { option: ADMIN, address: taken });
         let held =
             |host: &str| [(CLIENTS.to_owned(), address(&format!("{host}:{}", taken.port())))];
-        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens there")));
+        assert!(try_new(&[clients], &[]).is_err_and(|text| text.contains("listens on this port")));
         assert_eq!(try_new(&[clients], &held("127.0.0.1")), Ok(()));
         assert_eq!(try_new(&[clients], &held("[::]")), Ok(()));
         let twice = try_new(&[clients, admin], &held("127.0.0.1"));

@@ -1,5 +1,6 @@
-//! The new program's steps: it takes the descriptors, closes what its configuration denies, keeps
-//! the deadlines while the files are loaded, and gives the connections to its reactors.
+//! The second half of a reload, in the new binary. It takes over the inherited file descriptors,
+//! closes connections that the new configuration rejects, and enforces connection deadlines while
+//! the tree loads. It then passes the connections to the client I/O threads and reports the result.
 
 use super::admission::Judge;
 use super::deadlines::{GuardedSockets, Table, end_output};
@@ -42,20 +43,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_millis(1);
-/// How long new connections wait in the backlog for a member to serve. Later they are told that it
-/// does not.
+/// How long new connections wait in the listen backlog for this server to rejoin. After that they
+/// are accepted, and find it not serving.
 const BACKLOG_LIMIT: Duration = Duration::from_secs(2);
-/// The result waits `initLimit` for that, within these bounds. systemd gives a reload 90 s.
+/// The result waits up to `initLimit` for the rejoin, clamped to this range. systemd allows a
+/// reload 90 s.
 const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
-/// Bound on the input that is discarded before a connection is closed.
+/// Limit on the input that is discarded before a connection is closed.
 const MOST_DISCARDED_BYTES: u64 = 4 << 20;
 
-/// What the previous program has left, until the tree is loaded.
+/// The inherited state and descriptors, held until the tree is loaded.
 pub struct Heritage {
     state: State,
     /// The socket of each connection of the state.
     sockets: GuardedSockets,
-    /// Counts each of them in the limits; `None` if it is closed.
+    /// Each connection's slot in the connection limits; `None` if it was rejected.
     admissions: Vec<Option<Admission>>,
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
@@ -66,7 +68,7 @@ pub struct Heritage {
 /// What is left to do when the reactors have their connections.
 pub struct Taken {
     parcel: Parcel,
-    /// Connections whose output has been ended.
+    /// Connections that have been half-closed.
     closed: Vec<(TcpStream, SessionId, SocketAddr)>,
     kept: Vec<(ConnId, SessionId)>,
     callers: Vec<UnixStream>,
@@ -91,7 +93,8 @@ pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
 impl Heritage {
     /// Reads the state from a descriptor, and takes all descriptors that it names.
     pub(super) fn take(state: RawFd) -> Result<Self, Failure> {
-        Self::read(state).map_err(Failure::of("the state from before the reload cannot be read"))
+        Self::read(state)
+            .map_err(Failure::of("cannot read the state that was saved before the reload"))
     }
 
     fn read(state: RawFd) -> io::Result<Self> {
@@ -101,7 +104,7 @@ impl Heritage {
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
         let sockets = sockets.map_or_else(|| GuardedSockets::inherit(Table::of(&state)?), Ok)?;
-        let damaged = || io::Error::other("its descriptors are damaged");
+        let damaged = || io::Error::other("its list of file descriptors is corrupt");
         let parcel = Parcel::decode(&state.extra).ok_or_else(damaged)?;
         let leave = |Left { number, session, peer }: &Left| {
             Ok((inherit_as(*number).inspect(|it: &TcpStream| end_output(it))?, *session, *peer))
@@ -170,10 +173,11 @@ impl Heritage {
         let judge = Judge::new(&self.taken.parcel.terms, config, schemes, book);
         let bound = listeners.plain.as_ref().and_then(|listener| listener.local_address().ok());
         let admit = |socket: &TcpStream, connection: &reload::Connection| {
-            let local = socket.local_addr().map_err(|_| "it was the server's own")?;
+            let local =
+                socket.local_addr().map_err(|_| "it was an internal connection of the server")?;
             let local = SocketAddr::new(local.ip().to_canonical(), local.port());
             if !bound.is_some_and(|bound| ports::reaches(local, bound)) {
-                return Err("its port is closed, has moved, or takes only TLS");
+                return Err("its client port was removed, has moved, or now requires TLS");
             }
             if connection.session != SessionId::NONE {
                 judge
@@ -181,11 +185,11 @@ impl Heritage {
                     .map_or(Ok(()), Err)?;
             }
             listeners.limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
-                Refusal::PerAddress(_) => "its address has more connections than maxClientCnxns",
-                Refusal::Total(_) => "there are more connections than maxCnxns",
+                Refusal::PerAddress(_) => "its IP address exceeds maxClientCnxns",
+                Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
             })
         };
-        // The oldest come first, as they did at the limits.
+        // If a connection limit was lowered, the oldest connections stay.
         let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
         order.sort_by_key(|at| begun_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
@@ -252,17 +256,17 @@ pub struct Installed {
 impl Installed {
     /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
     pub fn release(self, services: &Services, reactors: usize) -> (Vec<Vec<Adopted>>, Taken) {
-        const TOO_LATE: &str = "the pause was too long for its session timeout";
+        const TOO_LATE: &str = "the reload took too long for its session timeout";
         let Self { connections, sockets, mut taken } = self;
         let sockets = sockets.release();
-        // Later than the thread's last look at the clock, so whatever it has closed is late.
+        // Read after the watchdog has stopped, so that every socket it closed counts as late.
         let now = clock::now();
         let mut adopted: Vec<Vec<Adopted>> = (0..reactors).map(|_| Vec::new()).collect();
         for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
             let is_late = now.mono_ms >= deadline_ms;
             if admission.is_some() && (is_late || id.is_none()) {
-                let other = "this server cannot go on with its session";
+                let other = "its session cannot be resumed on this server";
                 log_closing(session, peer, if is_late { TOO_LATE } else { other });
             }
             let Some((admission, id)) = admission.zip(id) else {
@@ -270,7 +274,7 @@ impl Installed {
                 continue;
             };
             if is_late {
-                // Its front has it already, so its reactor has to see it end.
+                // The front has already adopted it, so its reactor must observe the close.
                 let _ = socket.shutdown(Shutdown::Both);
                 taken.parcel.closed += 1;
             } else {
@@ -312,7 +316,7 @@ impl Taken {
         self.parcel.closed += 1;
     }
 
-    /// Waits until the server serves, lets new connections in, and tells the result.
+    /// Waits until the server is serving, resumes accepting connections, and reports the result.
     pub fn finish(self, server: &Running, orders: &mut Orders) {
         let Self { parcel, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.release();
@@ -335,8 +339,10 @@ impl Taken {
         let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
         let limit = Duration::from_millis(limit_ms.clamp(RESULT_LIMITS_MS.0, RESULT_LIMITS_MS.1));
         let failure = match serves_within(limit) {
-            false => Some("this member has not rejoined the ensemble. Do not reload other members"),
-            true => has_lost_state.then_some("the data files did not hold the previous state"),
+            false => Some("this server has not rejoined the ensemble. Do not reload other servers"),
+            true => has_lost_state.then_some(
+                "the data recovered from disk does not match the data before the reload",
+            ),
         };
         let has_ended = |(id, session): &&(ConnId, SessionId)| {
             let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());

@@ -1,13 +1,13 @@
-//! The requests of the console's page, answered as JSON below `/api/`.
+//! Serves the web console: its HTML page, and the JSON routes under `/api/` that the page calls.
 //!
-//! | module | request |
+//! | module | routes |
 //! |---|---|
-//! | `overview` | `overview`, `watches` |
-//! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: the clients of all members |
-//! | `changes` | `changes`: the history of a znode |
-//! | `barrier` | how far back a caller may see the history of a path |
-//! | `history` | `history`: the last hour |
-//! | `znode` | `node`: a znode with a page of its children, and changes if the configuration allows them |
+//! | `overview` | `overview`, `watches`: statistics of this server |
+//! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: clients |
+//! | `changes` | `changes`: the change history of a znode |
+//! | `barrier` | access control for that history |
+//! | `history` | `history`: metrics and events of the last hour |
+//! | `znode` | `node`: reads a znode, and edits it if that is enabled |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
 mod barrier;
@@ -31,7 +31,7 @@ use oxkeeper_monitor::clients::Selection;
 use oxkeeper_proto::SessionId;
 use std::sync::Mutex;
 
-/// Answers requests for anything but commands. `turn` lets one long answer at a time be printed.
+/// Handles a console request. `turn` ensures that only one large response is built at a time.
 pub fn handle(
     page: &Page,
     config: &AdminConfig,
@@ -49,10 +49,10 @@ pub fn handle(
         };
     }
     if !request.path.starts_with("/api/") {
-        return Response::failure(404, "There is nothing here.");
+        return Response::failure(404, "Not found.");
     }
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
-        return refuse(503, "The server is not serving.");
+        return refuse(503, "The server is starting or stopping.");
     };
     let ids = match guard::caller(attached, request) {
         Ok(ids) => ids,
@@ -63,9 +63,10 @@ pub fn handle(
         ("POST", Some(Route::Node)) if config.console_edit => {
             znode::edit(attached, ids, request, body)
         }
-        ("POST", Some(Route::Node)) => {
-            refuse(403, "Changes are off: oxkeeper.console.edit=true in zoo.cfg allows them.")
-        }
+        ("POST", Some(Route::Node)) => refuse(
+            403,
+            "Editing is disabled. Set oxkeeper.console.edit=true in zoo.cfg to enable it.",
+        ),
         ("POST", _) => Response::empty(405).with("Allow", "GET, HEAD"),
         (_, Some(Route::Overview)) => {
             let _turn = unpoisoned(turn.lock());
@@ -103,6 +104,6 @@ pub fn handle(
         }
         (_, Some(Route::Largest)) => answer(Ok(largest::answer(attached, &ids))),
         (_, Some(Route::Node)) => answer(znode::show(attached, &ids, &request.parameters())),
-        _ => Response::failure(404, "There is nothing here."),
+        _ => Response::failure(404, "Not found."),
     }
 }

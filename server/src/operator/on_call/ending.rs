@@ -1,13 +1,13 @@
-//! Closes a client's connection, or ends its session, at an operator's order.
+//! Implements the admin commands `disconnect` and `endsession`.
 //!
-//! To close the session at once would hand a lock to the next contender while its holder still
-//! works. So the members first close the connection and bar the session, which the client sees as
-//! it would see a failure of the network. When it must have noticed ([`Notice`]), one member
-//! resumes the session over a socket pair and closes it as a client would. That needs nothing new
-//! of the leader, which may run ZooKeeper.
+//! Closing a session immediately would pass its locks on while their holder is still working. So
+//! all servers first close the connection and ban the session from reconnecting, which looks like a
+//! network failure to the client. Once the client must have noticed ([`Notice`]), one server
+//! resumes the session over a socket pair and sends an ordinary `closeSession`. This also works if
+//! the leader runs ZooKeeper.
 //!
-//! Nothing of this is stored. If the member that took the order stops, the bars lapse and the
-//! session goes on. Only a reload carries bars and endings over.
+//! None of this is persisted. If the coordinating server stops, the bans expire and the session
+//! survives. A reload preserves both bans and pending requests.
 
 use super::own::identity_texts;
 use super::survey::{self, Survey};
@@ -30,18 +30,18 @@ use std::sync::{Mutex, OnceLock};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-/// Bound on the sessions that a member is ending.
+/// Limit on pending `endsession` requests per server.
 const MOST_ENDINGS: usize = 32;
-/// Interval at which the bars are renewed.
+/// Interval for renewing the bans.
 const ROUND: Duration = Duration::from_millis(250);
-/// How long a bar lasts without renewal.
+/// How long a ban lasts without renewal.
 const BAR_MS: u64 = 20_000;
-/// An ending is given up when it has taken so much longer than two session timeouts.
+/// An `endsession` is abandoned after two session timeouts plus this time.
 const PATIENCE_MS: u64 = 30_000;
 
 type Answer = survey::Answer<DisconnectResponse>;
 
-/// What an operator wants.
+/// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     Disconnect,
@@ -50,7 +50,7 @@ pub enum Order {
     EndNow,
 }
 
-/// Who gives an order.
+/// The caller of an action.
 pub struct Operator<'a> {
     pub ids: &'a [Identity],
     pub address: IpAddr,
@@ -68,11 +68,11 @@ impl Operator<'_> {
     }
 }
 
-/// Decides when the client of a barred session can no longer believe that it is connected.
+/// Tracks when the client of a banned session must have noticed that it is disconnected.
 #[derive(Clone, Copy)]
 struct Notice {
     timeout_ms: u64,
-    /// Since then no member that answers has had a connection of the session.
+    /// Since when no responding server has had a connection for the session.
     since_ms: u64,
     /// Whether the client has tried to resume the session since, and so has noticed.
     has_returned: bool,
@@ -85,7 +85,7 @@ impl Notice {
         Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
     }
 
-    /// Takes in the answers of a round, which ended at `now_ms`.
+    /// Processes the responses of a round that finished at `now_ms`.
     fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
         let told = || answers.iter().map(|answer| &answer.told);
         if told().any(|told| told.count != 0) {
@@ -98,10 +98,10 @@ impl Notice {
         self.is_whole &= is_whole;
     }
 
-    /// Returns when the session may end, by the times of `docs/locks.md`. A client that has noticed
-    /// gets a quarter of its timeout to stop its work. One that the close has not reached gives up
-    /// by itself after two thirds. One whose member is cut off has given up when that member's
-    /// lease has run out.
+    /// Returns when the session may be closed (see `docs/concepts/guarantees.md`). A client that
+    /// tried to reconnect gets a quarter of its timeout to stop working. One that missed the
+    /// disconnect times out by itself after two thirds. One on a partitioned server is disconnected
+    /// when that server's lease expires.
     fn end_ms(&self) -> u64 {
         self.since_ms
             + match (self.has_returned, self.is_whole) {
@@ -119,7 +119,7 @@ struct Ending {
     give_up_ms: u64,
 }
 
-/// The sessions that this member is ending.
+/// The pending `endsession` requests that this server coordinates.
 #[derive(Default)]
 pub struct Endings {
     pending: Mutex<BTreeMap<SessionId, Ending>>,
@@ -136,14 +136,22 @@ impl Endings {
     }
 }
 
-/// Returns the refusal for a session that nobody knows.
+/// Returns the error for an unknown session.
 pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
-    let doubt =
-        if survey.is_whole() { "" } else { " It may be local to a member that does not answer." };
-    Refusal(404, format!("There is no session {session}: it has ended, or never existed.{doubt}"))
+    let doubt = if survey.is_whole() {
+        ""
+    } else {
+        " It may also be a local session on a server that did not respond."
+    };
+    Refusal(
+        404,
+        format!(
+            "Session {session} not found: it was closed, has expired, or never existed.{doubt}"
+        ),
+    )
 }
 
-/// Returns the answer to an order: the connections that it has closed.
+/// Builds the response, which lists the closed connections.
 fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
     let closed = answers
         .iter()
@@ -161,11 +169,11 @@ fn bar_question(session: SessionId) -> Disconnect {
 }
 
 impl OnCall {
-    /// Carries out an order for a session or, to disconnect, for an address. `admission` is the
-    /// outcome of the checks of the caller's port. Each attempt is audited.
+    /// Executes an action on a session or, for a disconnect, an address. `admission` is the result
+    /// of the port's own access checks. Every attempt is audited.
     ///
     /// # Errors
-    /// Orders are off, the caller lacks ADMIN on `/`, or there is no such client.
+    /// The feature is disabled, the caller lacks ADMIN on `/`, or there is no such client.
     pub fn order(
         &self,
         operator: &Operator<'_>,
@@ -176,11 +184,15 @@ impl OnCall {
         let services = &self.dispatcher.services;
         let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
             if !services.config.operator.ends_sessions {
-                let text = "This is off: oxkeeper.endSession.enabled=true in zoo.cfg allows it.";
+                let text = "This command is disabled. Set oxkeeper.endSession.enabled=true in \
+                            zoo.cfg to enable it.";
                 return Err(Refusal::new(403, text));
             }
             if session_of(target) == Some(operator.session) {
-                return Err(Refusal::new(400, "That is your own session: use close."));
+                return Err(Refusal::new(
+                    400,
+                    "This is your own session: use the close command instead.",
+                ));
             }
             match order {
                 Order::Disconnect => self.disconnect(operator, target),
@@ -189,7 +201,7 @@ impl OnCall {
         });
         if let Some(audit) = &services.audit {
             let name = if order == Order::Disconnect { "disconnect" } else { "endSession" };
-            // Only what has been understood is quoted, so that no caller can forge a field.
+            // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
             let target = match (address_of(target), session_of(target)) {
                 (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
                 (Some((host, None)), _) => host.to_string(),
@@ -204,8 +216,8 @@ impl OnCall {
     fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Stopped, Refusal> {
         let (address, session) = (address_of(target), session_of(target));
         if address.is_none() && session.is_none() {
-            let text = "Name a session (0x100000a2b3c0001), a connection (10.0.0.7:53306), or the \
-                        address of a host (10.0.0.7).";
+            let text = "Invalid target: expected a session id (0x100000a2b3c0001), a client \
+                        address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
             return Err(Refusal::new(400, text));
         }
         let mut survey = Survey::new(self);
@@ -218,11 +230,14 @@ impl OnCall {
         });
         let (report, target) = (report(&answers, &survey), target.trim());
         if report.closed_count == 0 {
-            let which = if survey.is_whole() { "No member" } else { "No member that answers" };
-            return Err(Refusal(404, format!("{which} has a connection of {target}.")));
+            let which = if survey.is_whole() { "No server" } else { "No responding server" };
+            return Err(Refusal(
+                404,
+                format!("{which} has a client connection that matches {target}."),
+            ));
         }
         info!(
-            "Closed {} connections of {target}, as {} asked",
+            "Closed {} connections matching {target} at the request of {}",
             report.closed_count,
             operator.name()
         );
@@ -236,10 +251,15 @@ impl OnCall {
         order: Order,
     ) -> Result<Stopped, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
-            return Err(Refusal::new(503, "This member has no leader: ask another one."));
+            return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
         if unpoisoned(self.endings.pending.lock()).len() >= MOST_ENDINGS {
-            return Err(Refusal(429, format!("{MOST_ENDINGS} sessions are being ended: wait.")));
+            return Err(Refusal(
+                429,
+                format!(
+                    "Too many pending endsession requests (limit {MOST_ENDINGS}): try again later."
+                ),
+            ));
         }
         let (mut survey, by) = (Survey::new(self), operator.name());
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
@@ -260,7 +280,10 @@ impl OnCall {
                 let now_ms = clock::now_ms();
                 let mut notice = Notice::begin(now_ms, timeout_ms.unsigned_abs().into());
                 notice.hear(now_ms, &answers, survey.is_whole());
-                info!("Session {session} is disconnected and will be ended, as {by} asked");
+                info!(
+                    "Disconnected session {session} at the request of {by}; it will be closed \
+                     once its client has had time to notice"
+                );
                 let give_up_ms = now_ms + 2 * notice.timeout_ms + PATIENCE_MS;
                 let ending = Ending { notice, by, give_up_ms };
                 unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
@@ -268,9 +291,8 @@ impl OnCall {
                 Ok(notice.timeout_ms)
             }
         };
-        let within_ms = within_ms.map_err(|cause| {
-            Refusal(503, format!("Session {session} could not be ended: {cause}."))
-        })?;
+        let within_ms = within_ms
+            .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
         report.ending = Some(api::Ending {
             session: Session(session),
             has_ended: within_ms == 0,
@@ -288,15 +310,17 @@ impl OnCall {
         session: SessionId,
         by: &str,
     ) -> Result<(), String> {
-        let member = member.ok_or("no member that answers serves clients")?.member;
+        let member = member.ok_or("no responding server is serving clients")?.member;
         let question = Close { session: Session(session) };
-        let answer = survey.ask_one(member, &question).ok_or("its member does not answer")?;
+        let answer = survey
+            .ask_one(member, &question)
+            .ok_or("the server that was asked to close it did not respond")?;
         answer.told.error.map_or(Ok(()), Err)?;
         self.note_end(session, by);
         Ok(())
     }
 
-    /// Describes the pending endings for the next program of this process.
+    /// Serialises the pending requests for a reload.
     pub fn describe_endings(&self) -> Value {
         let describe = |(session, ending): (&SessionId, &Ending)| {
             let Ending { notice, by, give_up_ms } = ending;
@@ -306,7 +330,7 @@ impl OnCall {
         unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
     }
 
-    /// Goes on with the endings of the previous program, unless they are switched off now.
+    /// Resumes the pending requests after a reload, unless the feature is now disabled.
     pub fn resume_endings(&self, described: &Value) {
         let Some(thread) = self.endings.thread.get() else { return };
         let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
@@ -322,10 +346,11 @@ impl OnCall {
         let services = &self.dispatcher.services;
         let fact = Fact::Ended { by: by.into() };
         services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
-        info!("Session {session} has ended, as {by} asked");
+        info!("Closed session {session} at the request of {by}");
     }
 
-    /// Renews the bars of a session, and closes it if it is time. Returns whether that is all.
+    /// Renews a session's ban, and closes the session when that is safe. Returns whether the
+    /// request is finished.
     fn advance(&self, session: SessionId, ending: &mut Ending) -> bool {
         let is_serving = self.dispatcher.services.status.get().is_serving();
         if is_serving && self.dispatcher.tree().session_timeout_ms(session).is_none() {
@@ -338,11 +363,15 @@ impl OnCall {
         // The answers say nothing about the time after the round began.
         let outcome = match begun_ms >= ending.notice.end_ms() {
             true => self.finish(&mut survey, closing_member(&answers), session, &ending.by),
-            false => Err("its client keeps finding a member".to_owned()),
+            false => Err("its client keeps reconnecting".to_owned()),
         };
         match outcome {
             Err(cause) if begun_ms >= ending.give_up_ms => {
-                warn!("Session {session} goes on, although {} asked to end it: {cause}", ending.by);
+                warn!(
+                    "Gave up closing session {session} (requested by {}): {cause}. The session is \
+                     still open",
+                    ending.by
+                );
                 true
             }
             outcome => outcome.is_ok(),
@@ -350,7 +379,7 @@ impl OnCall {
     }
 }
 
-/// Chooses the member that closes a global session: this one, unless it leaves clients to others.
+/// Chooses the server that closes a global session: this one, unless it serves no clients.
 fn closing_member(answers: &[Answer]) -> Option<&Answer> {
     answers.iter().find(|answer| answer.told.takes_clients)
 }
@@ -368,21 +397,21 @@ fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
 /// Resumes a session on this member, and closes it.
 pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
     let schemes = &on_call.dispatcher.services.schemes;
-    // Where clients have to log in, this one has to look as if it had.
+    // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
     let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
     let password = schemes.session_password(session);
     loopback::close_session(&on_call.tasks, identities, session, &password).map_err(|error| {
         match error {
             ChangeError::Refused(code) => {
-                format!("the leader has refused it with error {}", code.0)
+                format!("the leader rejected closeSession with error code {}", code.0)
             }
             ChangeError::Unreachable(error) => error.to_string(),
         }
     })
 }
 
-/// Advances the endings until the server stops and this thread is unparked.
+/// Drives the pending `endsession` requests until shutdown.
 pub fn run(on_call: &OnCall) {
     let pending = || unpoisoned(on_call.endings.pending.lock());
     while !on_call.is_stopping() {

@@ -1,4 +1,6 @@
-//! Answers the [inquiries](oxkeeper_proto::inquiry) of `oxkeeper cli`.
+//! Handles the [admin requests](oxkeeper_proto::inquiry) that `oxkeeper cli` sends over the client
+//! port (`who`, `disconnect`, `endsession`). They are JSON, and run with the identities of the
+//! caller's connection.
 
 use super::{OnCall, Operator, Order, Refusal, parse_session};
 use oxkeeper_admin_api::on_call::{HasEnded, Inquiry as Request};
@@ -16,8 +18,9 @@ pub fn answer(on_call: &OnCall, inquiry: Inquiry) {
 }
 
 fn carry_out(on_call: &OnCall, inquiry: &Inquiry) -> Result<String, Refusal> {
-    let request = serde_json::from_slice(&inquiry.text)
-        .map_err(|_| Refusal::new(400, "This server does not know the question: upgrade it."))?;
+    let request = serde_json::from_slice(&inquiry.text).map_err(|_| {
+        Refusal::new(400, "This server does not support the request: upgrade the server.")
+    })?;
     let (ids, session) = (&inquiry.identities[..], inquiry.session);
     let operator = Operator { ids, address: inquiry.peer.ip(), session };
     // The port has admitted the caller already.

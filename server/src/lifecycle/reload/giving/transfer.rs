@@ -1,4 +1,6 @@
-//! The last step of the old program: with all locks held, it exports the state and calls `execve`.
+//! The last step of a reload in the old binary. With all locks held, it serialises sessions,
+//! watches and connection buffers into an in-memory file, closes the transaction log, and calls
+//! `execve` with the sockets left open.
 
 use super::{
     Before, COURTESY, Exec, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
@@ -28,9 +30,9 @@ use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Limit for the notes on sessions to be written.
+/// Timeout for flushing `oxkeeper.sessions`.
 const NOTES_LIMIT: Duration = Duration::from_millis(50);
-/// Bound on the output that is carried.
+/// Limit on the unsent output that a reload preserves.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
 
 /// The server while all its locks are held.
@@ -38,7 +40,7 @@ struct Locked<'a> {
     reactors: &'a [MutexGuard<'a, Reactor>],
     fronts: &'a [&'a Front],
     tree: &'a Tree,
-    /// The connections that are carried, in the order of the state.
+    /// The connections that are preserved, in the order of the state.
     ids: Vec<ConnId>,
 }
 
@@ -50,8 +52,8 @@ impl Locked<'_> {
 }
 
 impl Exec<'_> {
-    /// Takes all locks, and replaces the program unless the server is still busy. `limit` is for
-    /// each wait meanwhile.
+    /// Takes all locks and executes the new binary, unless the server is still busy. `limit`
+    /// applies to each wait.
     pub(super) fn attempt(
         &self,
         paused_ms: u64,
@@ -67,8 +69,8 @@ impl Exec<'_> {
         let mut fronts: Vec<_> =
             dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
         let core = dispatcher.core();
-        // Whoever has added commits applies them without the core. The wait is short, since nobody
-        // enforces deadlines yet.
+        // The thread that queued commits applies them without the core lock. Keep the wait short,
+        // because connection deadlines are not enforced yet.
         let is_applied = || !dispatcher.has_unapplied();
         if !wait_until(orders, (COURTESY, INTERVAL), is_applied)? {
             return Ok(Busy::Work);
@@ -107,7 +109,7 @@ impl Exec<'_> {
             .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
     }
 
-    /// Completes the state, and replaces the program.
+    /// Completes the state, and replaces the binary.
     fn transfer(
         &self,
         locked: &Locked<'_>,
@@ -117,6 +119,9 @@ impl Exec<'_> {
         orders: &mut Orders,
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
+        let dispatcher = &self.server.dispatcher;
+        debug_assert!(!dispatcher.has_unapplied(), "stopped-quiet: commits are still unapplied");
+        debug_assert!(dispatcher.log.is_empty(), "resumed-exactly: the log queue is not flushed");
         reload::export_watches(fronts, ids, &mut state);
         for (id, it) in ids.iter().zip(&mut state.connections) {
             reactors[usize::from(id.front)].copy_buffers(id.slot, it);
@@ -124,8 +129,8 @@ impl Exec<'_> {
         let unsent_bytes = state.unsent_bytes();
         if unsent_bytes > MAX_UNSENT_BYTES {
             return Refusal::Restart(format!(
-                "{unsent_bytes} bytes wait for clients that read slowly, and at most \
-                 {MAX_UNSENT_BYTES} can be handed over"
+                "{unsent_bytes} bytes of responses are queued for slow clients, and a reload can \
+                 preserve at most {MAX_UNSENT_BYTES}"
             ));
         }
         let kept: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
@@ -138,16 +143,18 @@ impl Exec<'_> {
         parcel.members = Some(reload::shown_config(tree));
         state.extra = parcel.encode();
         let kept: Vec<RawFd> = kept.into_iter().chain(parcel.descriptors()).collect();
-        // No further signal is received, so this is the last word.
+        // Signals are blocked by now, so no shutdown request can slip in after this check.
         if orders.end().is_some() { Refusal::Stopped } else { self.replace(&state, &kept) }
     }
 
-    /// Refuses what has changed since it was checked.
+    /// Refuses the reload if the data files, zoo.cfg or the binary changed after they were checked.
     fn check_files(&self) -> Result<(), Refusal> {
         let services = &self.server.dispatcher.services;
         let damage = unpoisoned(services.store.lock()).check().map_err(unusable_files)?;
         if let Some(damage) = damage.first() {
-            return Err(Refusal::Files(format!("{damage} since the check: reload again")));
+            return Err(Refusal::Files(format!(
+                "the data files changed after they were verified ({damage}): reload again"
+            )));
         }
         let config = &services.config;
         let changed = match config.config_file.as_deref() {
@@ -156,7 +163,7 @@ impl Exec<'_> {
             _ => return Ok(()),
         };
         let changed = changed.display();
-        Err(Refusal::Broken(format!("{changed} has changed during the check: reload again")))
+        Err(Refusal::Broken(format!("{changed} changed during the pre-reload check: reload again")))
     }
 
     fn pack(
@@ -208,7 +215,7 @@ impl Exec<'_> {
         let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
         let paths = names.map(|name| zoo_cfg.with_file_name(name));
         let remark = |path: PathBuf| {
-            format!("{} has changed since the start, and only a restart reads it", path.display())
+            format!("{} has changed since startup; applying it requires a restart", path.display())
         };
         paths.filter(|path| is_newer(path).unwrap_or(false)).map(remark).collect()
     }
@@ -217,7 +224,11 @@ impl Exec<'_> {
         let path = self.program.path.display();
         let file = match write_state(state) {
             Ok(file) => file,
-            Err(error) => return Refusal::Restart(format!("no memory for the state: {error}")),
+            Err(error) => {
+                return Refusal::Restart(format!(
+                    "cannot save the reload state in memory: {error}"
+                ));
+            }
         };
         info!("Reload: handing {} connections over to {path}", state.connections.len());
         let audit = &self.server.dispatcher.services.audit;
@@ -255,8 +266,8 @@ fn leave_out(
             let session = front.session(slot);
             if session != SessionId::NONE && !socket.is_ending {
                 let reason = match front.is_logging_in(slot) {
-                    true => "its SASL login has not ended in time",
-                    false => "it cannot be handed over",
+                    true => "its SASL authentication did not finish in time",
+                    false => "it cannot be preserved across a reload",
                 };
                 taking::log_closing(session, socket.peer, reason);
             }
