@@ -126,7 +126,7 @@ unsafe fn create(
         arguments.flags,
     );
     let host = host.unwrap_or_default();
-    let no_server = || InitError::invalid("host", "names no server");
+    let no_server = || InitError::invalid("host", "no server specified");
     let first = *host.first().ok_or_else(no_server)?;
     let servers = ConnectString::parse_like_c(host).map_err(|error| {
         log!(log, Error, c"resolve_hosts", "{error}");
@@ -138,8 +138,10 @@ unsafe fn create(
     }
     // SAFETY: the caller's promise.
     let settings = unsafe { arguments.initialiser.settings() }?;
-    let addresses = resolve::all(&servers.hosts, log)
-        .map_err(|errno| InitError { errno, text: "host: no name can be resolved".to_owned() })?;
+    let addresses = resolve::all(&servers.hosts, log).map_err(|errno| InitError {
+        errno,
+        text: "host: cannot resolve any of the host names".to_owned(),
+    })?;
     let default_watcher = DefaultWatcher::new(arguments.watcher, arguments.context);
     let mut client =
         Options::new(servers.hosts, servers.chroot.clone(), arguments.timeout_ms, seed());

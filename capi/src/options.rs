@@ -105,8 +105,9 @@ impl Initialiser {
                 Self::Plain(_) => {}
                 Self::Tls(files) => {
                     let config = string(files).and_then(TlsConfig::parse);
-                    settings.tls =
-                        Some(config.ok_or_else(|| InitError::invalid("cert", "names no CA file"))?);
+                    settings.tls = Some(
+                        config.ok_or_else(|| InitError::invalid("cert", "no CA file specified"))?,
+                    );
                     load_openssl()?;
                 }
                 Self::Sasl(_, parameters) => settings.sasl = sasl(parameters)?.map(Arc::new),
@@ -133,7 +134,7 @@ impl ExtOptions {
         if !(size_of::<Self>()..=MAX_OPTIONS_BYTES).contains(&size) {
             return Err(InitError::invalid(
                 "size",
-                format!("is {size}; set it to sizeof(zoo_options_t)"),
+                format!("invalid value {size}; set it to sizeof(zoo_options_t)"),
             ));
         }
         // SAFETY: within the size.
@@ -161,7 +162,7 @@ impl ExtOptions {
                 .as_ref()
                 .is_some_and(|sasl| string(sasl.mechlist).is_none_or(<[u8]>::is_empty))
             {
-                return Err(InitError::invalid("sasl.mechlist", "names no mechanism"));
+                return Err(InitError::invalid("sasl.mechlist", "no mechanism specified"));
             }
             Ok(Settings {
                 tls: self.tls()?,
@@ -242,7 +243,7 @@ fn is_host(name: &str) -> bool {
 fn flag(option: &str, value: c_int) -> Result<bool, InitError> {
     match value {
         0 | 1 => Ok(value == 1),
-        _ => Err(InitError::invalid(option, format!("is {value}; set it to 0 or 1"))),
+        _ => Err(InitError::invalid(option, format!("invalid value {value}; set it to 0 or 1"))),
     }
 }
 

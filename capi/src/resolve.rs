@@ -51,7 +51,10 @@ pub fn one(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
         return Ok(vec![SocketAddr::new(ip, host.port)]);
     }
     let Ok(name) = CString::new(host.host.as_bytes()) else {
-        return Err(Failure { errno: libc::EINVAL, reason: "a name with a NUL".to_owned() });
+        return Err(Failure {
+            errno: libc::EINVAL,
+            reason: "the host name contains a NUL byte".to_owned(),
+        });
     };
     let mut status = get_address_info(&name, libc::AI_ADDRCONFIG);
     if matches!(status, Err(libc::EAI_BADFLAGS)) {

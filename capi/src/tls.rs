@@ -348,7 +348,7 @@ impl TlsLayer {
                 let reason = self.openssl.reason();
                 Err(failure(if verified == 0 { reason } else { format!("{reason}: {text}") }))
             }
-            _ => Err(failure("the connection has ended in a TLS record".to_owned())),
+            _ => Err(failure("the connection was closed in the middle of a TLS record".to_owned())),
         }
     }
 

@@ -65,7 +65,7 @@ const NAMES: &[(&str, DigestAlgorithm)] = &[
 
 /// The name of an unknown algorithm, with which the server must not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no ACL digest algorithm is named {0:?}")]
+#[error("unknown ACL digest algorithm {0:?}")]
 pub struct UnknownAlgorithm(pub String);
 
 impl FromStr for DigestAlgorithm {

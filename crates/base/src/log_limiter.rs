@@ -49,7 +49,7 @@ impl fmt::Display for Suppressed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
-            count => write!(f, " ({count} more since the last such line)"),
+            count => write!(f, " ({count} similar messages suppressed)"),
         }
     }
 }

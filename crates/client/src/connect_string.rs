@@ -35,7 +35,7 @@ pub enum HostError {
     #[error("invalid chroot")]
     BadChroot,
     /// There is no server, although one is needed.
-    #[error("no servers are named")]
+    #[error("no servers in the connect string")]
     NoHosts,
 }
 

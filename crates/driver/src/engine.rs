@@ -24,8 +24,7 @@ const READS_PER_TURN: usize = 4;
 const PROBE_MS: u64 = 1000;
 
 /// Logged in place of what happens to the connection meanwhile.
-const SILENT_KDC: &str =
-    "SASL authentication failed: the login took too long; does the KDC answer?";
+const SILENT_KDC: &str = "SASL authentication failed: timed out; check that the KDC is reachable";
 
 /// One turn of the handle's thread: readiness of the sockets, and what is to be delivered.
 pub(crate) struct Turn {
@@ -445,8 +444,10 @@ impl Engine {
         let login = self.security.login().cloned();
         self.login.waits_for_kdc = login.as_ref().is_some_and(|login| login.is_kerberos());
         let work = move || {
-            let outcome = login
-                .map_or_else(|| Err("no login is configured".to_owned()), |login| step(&login));
+            let outcome = login.map_or_else(
+                || Err("no SASL credentials are configured".to_owned()),
+                |login| step(&login),
+            );
             inbox.push(Incoming::Login(number, outcome));
         };
         if let Err(error) = std::thread::Builder::new().name("zk-login".to_string()).spawn(work) {

@@ -218,8 +218,8 @@ impl Handle {
         if options.client.tls && !options.security.has_tls()
             || options.client.sasl && !options.security.has_login()
         {
-            let text = "client.tls or client.sasl is set, but security has no such settings; make \
-                        them with Security::from_properties";
+            let text = "client.tls or client.sasl is set, but `security` has no matching settings; \
+                        create them with Security::from_properties";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let poll = Poll::new()?;

@@ -42,7 +42,9 @@ pub enum LoginError {
     #[error("the login module has no username and password; add both (user_NAME is for servers)")]
     NoUser,
     /// DIGEST-MD5 although `zookeeper.fips-mode=true` forbids it.
-    #[error("zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or log in with Kerberos")]
+    #[error(
+        "zookeeper.fips-mode=true forbids DIGEST-MD5; remove it, or authenticate with Kerberos"
+    )]
     Fips,
     /// Kerberos cannot be used.
     #[error("{0}")]
@@ -50,8 +52,8 @@ pub enum LoginError {
     /// The file of `java.security.krb5.conf` cannot be passed to the system's library, because the
     /// process already has several threads.
     #[error(
-        "java.security.krb5.conf={0} comes too late, since this process has threads; read the \
-         properties before they start, or set the variable KRB5_CONFIG={0}"
+        "cannot apply java.security.krb5.conf={0} after the process has started threads; load the \
+         properties earlier, or set the environment variable KRB5_CONFIG={0}"
     )]
     Configuration(String),
 }
@@ -129,9 +131,11 @@ impl Login {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
             // What servers without SASL answer, and those that go on without a login that has
             // failed.
-            return Err("the server has no login to offer, or has refused ours; check the \
-                        section Server of its JAAS file"
-                .to_owned());
+            return Err(
+                "the server has no SASL configuration, or rejected the credentials; check the \
+                 Server section of its JAAS file"
+                    .to_owned(),
+            );
         }
         advance(initiator, token)
     }

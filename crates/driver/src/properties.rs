@@ -40,9 +40,9 @@ impl fmt::Display for PropertiesFileError {
         write!(f, "Error while processing {}: ", self.file.display())?;
         match self.cause {
             PropertiesFileCause::Io(ref error) => f.write_str(&system_text(error)),
-            PropertiesFileCause::Utf16 => f.write_str(
-                "a part of the file is in UTF-16 and a part is not; save all of it as UTF-8",
-            ),
+            PropertiesFileCause::Utf16 => {
+                f.write_str("the file is only partly in UTF-16; save all of it as UTF-8")
+            }
             PropertiesFileCause::MalformedEscape(line) => {
                 write!(f, "line {line}: {}", PropertiesError { line })
             }

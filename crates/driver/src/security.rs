@@ -63,7 +63,7 @@ impl fmt::Debug for Security {
 #[derive(Debug, thiserror::Error)]
 pub enum SecurityError {
     /// A property that has to be true or false.
-    #[error("{name}={}: it is neither true nor false; write one of them", .value.escape_debug())]
+    #[error("{name}={}: invalid value; use true or false", .value.escape_debug())]
     Switch {
         /// The property.
         name: &'static str,
@@ -108,8 +108,8 @@ pub enum SecurityError {
     },
     /// A section is named, but no JAAS file.
     #[error(
-        "{JAAS_SECTION}={0}: no JAAS file is named; add -D{JAAS_FILE}=FILE, or go without: \
-         zookeeper.sasl.client=false"
+        "{JAAS_SECTION}={0}: no JAAS file is configured; add -D{JAAS_FILE}=FILE, or disable SASL \
+         with zookeeper.sasl.client=false"
     )]
     NoFile(String),
 }
@@ -158,7 +158,7 @@ impl Security {
         {
             let name = name.escape_debug();
             security.remarks.push(format!(
-                "{name} has no effect, so connections are made without TLS; write \
+                "{name} has no effect, so connections are made without TLS; set \
                  zookeeper.client.secure=true"
             ));
         }
@@ -204,7 +204,7 @@ impl Security {
             // servers only.
             self.remarks.push(format!(
                 "{JAAS_FILE}={path}: there is no section \"Client\", so connections are made \
-                 without SASL; zookeeper.sasl.client=false says that this is meant"
+                 without SASL; set zookeeper.sasl.client=false if this is intended"
             ));
             return Ok(());
         }
@@ -277,8 +277,8 @@ impl Security {
         let tls = self.tls.as_ref()?;
         if let Reload::Failed(error) = tls.context.reload() {
             complain(format!(
-                "zookeeper.{error}; the files have changed, and the certificates from before stay \
-                 in use"
+                "zookeeper.{error}; reloading the changed files failed, so the previous \
+                 certificates stay in use"
             ));
         }
         let number = address.ip().to_string();
@@ -307,8 +307,8 @@ fn open_login(
         return Err(match properties.get("java.security.krb5.conf") {
             Some(file) => LoginError::Configuration(file.to_owned()),
             None => LoginError::Kerberos(KerberosError::Library(
-                "java.security.krb5.realm comes too late, since this process has threads; read the \
-                 properties before they start, or name the realm in krb5.conf"
+                "cannot apply java.security.krb5.realm after the process has started threads; load \
+                 the properties earlier, or set the realm in krb5.conf"
                     .to_owned(),
             )),
         });

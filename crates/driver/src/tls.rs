@@ -91,11 +91,12 @@ pub(crate) fn reason(error: &io::Error) -> String {
     let text = error.to_string();
     match text.strip_prefix("received fatal alert: ") {
         Some(alert) if alert.contains("Certificate") || alert == "UnknownCA" => format!(
-            "the server refuses our certificate with the alert {alert}; \
-             zookeeper.ssl.keyStore.location has to name one that its trust store knows"
+            "the server rejected the client certificate with TLS alert {alert}; set \
+             zookeeper.ssl.keyStore.location to a certificate that the server trusts"
         ),
         Some(alert) => format!(
-            "the server ends the TLS handshake with the alert {alert}; its log has the cause"
+            "the server aborted the TLS handshake with alert {alert}; see the server log for the \
+             reason"
         ),
         None => system_text(&text),
     }

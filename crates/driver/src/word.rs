@@ -41,8 +41,8 @@ impl Connection {
             connection.send_encrypted()?;
             if !connection.fill()? {
                 return Err(io::Error::other(
-                    "the server has closed the connection in the TLS handshake; is this its \
-                     secureClientPort?",
+                    "the server closed the connection during the TLS handshake; check that this is \
+                     its secureClientPort",
                 ));
             }
         }
@@ -202,7 +202,8 @@ fn try_addresses<T>(
         }
         Err(error) => return Err(io::Error::new(ErrorKind::NotFound, error)),
     };
-    let mut last_error = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let mut last_error =
+        io::Error::new(ErrorKind::NotFound, "the host name resolves to no address");
     for address in addresses {
         match attempt(address) {
             Ok(done) => return Ok(done),

@@ -23,7 +23,7 @@ pub enum Error {
     #[error("{name} ({number})", name = .0.name().unwrap_or("error"), number = (.0).0)]
     Code(ErrorCode),
     /// The reply cannot be decoded.
-    #[error("the reply cannot be read: {0}")]
+    #[error("cannot decode the reply: {0}")]
     BadReply(JuteError),
     /// The connect string is invalid.
     #[error("{0}")]

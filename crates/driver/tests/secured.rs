@@ -194,10 +194,10 @@ fn refusals_name_their_cause() {
     let server = start_server();
     let (_file, wrong) = jaas("guessed");
     for (definitions, host, cause) in [
-        (&[wrong.as_str()][..], "localhost", "the server refuses the user"),
-        (&TLS[..2], "localhost", "the server refuses our certificate"),
-        (&TLS[..1], "localhost", "the trust store has no authority"),
-        (&TLS, "ip6-localhost", "names none of the hosts"),
+        (&[wrong.as_str()][..], "localhost", "the server rejected the credentials"),
+        (&TLS[..2], "localhost", "the server rejected the client certificate"),
+        (&TLS[..1], "localhost", "not signed by a CA in the trust store"),
+        (&TLS, "ip6-localhost", "matches none of the hosts"),
     ] {
         let (told, lines) = std::sync::mpsc::channel();
         let mut builder = Builder::new(&format!("{host}:{}", server.port()), 10_000)
@@ -257,7 +257,7 @@ fn a_silent_kerberos_server_is_named() {
         .filter(|(level, _)| *level == Level::Error);
     let first = errors.map(|(_, line)| line).next();
     assert!(
-        first.as_deref().is_some_and(|line| line.contains("does the KDC answer?")),
+        first.as_deref().is_some_and(|line| line.contains("check that the KDC is reachable")),
         "{first:?}"
     );
 }
@@ -272,7 +272,7 @@ fn words_are_asked_over_tls() {
     }
     let refused = ask(&security(&TLS[..1]), "localhost", server, "srvr", LONG)
         .expect_err("nobody is trusted");
-    assert!(refused.to_string().contains("the trust store has no authority"), "{refused}");
+    assert!(refused.to_string().contains("not signed by a CA in the trust store"), "{refused}");
 }
 
 /// Java's clients wrote their whole configuration to the log (CVE-2026-24308).
@@ -333,8 +333,8 @@ fn properties_that_cannot_be_honoured_name_file_cause_and_remedy() {
                  java.security.krb5.conf=/my/krb5.conf"
             ),
             [
-                "java.security.krb5.conf=/my/krb5.conf comes too late",
-                "set the variable KRB5_CONFIG=/my/krb5.conf",
+                "java.security.krb5.conf=/my/krb5.conf after the process has started threads",
+                "set the environment variable KRB5_CONFIG=/my/krb5.conf",
             ],
         ),
         (

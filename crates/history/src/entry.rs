@@ -219,27 +219,30 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.before {
             Some(before) => {
-                write!(f, "Nothing is known between zxid {} and {before}: ", self.after)
+                write!(f, "Gap in the history between zxid {} and {before}: ", self.after)
             }
-            None => write!(f, "Nothing is known after zxid {}: ", self.after),
+            None => write!(f, "Gap in the history after zxid {}: ", self.after),
         }?;
         match &self.cause {
             Cause::Missing => {
                 f.write_str(
-                    "no log has these transactions. It was purged or removed, or this member got \
-                     a snapshot from its leader in their place",
+                    "no transaction log covers this range. The log was purged or removed, or this \
+                     server synced from a leader's snapshot instead",
                 )?;
                 if self.after.epoch() > 0 && self.after_ms.is_some() {
-                    f.write_str("; then the last ones before it may never have been committed")?;
+                    f.write_str(
+                        "; in that case the last transactions before the gap may never have been \
+                         committed",
+                    )?;
                 }
                 Ok(())
             }
             Cause::Purged(log) => write!(f, "{log} was purged during the search"),
-            Cause::Damaged { log, reason } => write!(f, "{log} is damaged: {reason}"),
+            Cause::Damaged { log, reason } => write!(f, "{log} is corrupt: {reason}"),
             Cause::Fork(log) => write!(
                 f,
-                "{log} uses earlier zxids again, so the files belong to two histories. What \
-                 follows is of the later one"
+                "{log} reuses earlier zxids, so the logs have diverged. The following entries come \
+                 from the newer logs"
             ),
         }
     }

@@ -12,22 +12,24 @@ pub enum Error {
     #[error("{}: {}", .0.display(), why_unreadable(.1))]
     Unreadable(PathBuf, io::Error),
     /// This directory has neither logs nor snapshots.
-    #[error("{} has no transaction log and no snapshot. Name a dataDir or a backup", .0.display())]
+    #[error("{} has no transaction log and no snapshot. Specify a dataDir or backup", .0.display())]
     Empty(PathBuf),
     /// A record with the right checksum is no transaction, for this reason.
-    #[error("The transaction {0} cannot be decoded: {1}. A later version may have written it")]
+    #[error("Cannot decode transaction {0}: {1}. A newer version may have written it")]
     Undecodable(Zxid, String),
     /// The time is before the first transaction in the logs.
-    #[error("That is before the history in these files. A backup may reach further")]
+    #[error("The requested point is before the history in these files. Try an older backup")]
     BeforeHistory,
     /// A clock has stepped back, so that the time stands for both of these zxids.
     #[error(
-        "That time is ambiguous: a leader's clock has stepped back, and showed it both after zxid \
-         {0} and after zxid {1}. Name one of them"
+        "The requested time is ambiguous: a leader's clock was set back, so it occurred both after \
+         zxid {0} and after zxid {1}. Specify one of these zxids"
     )]
     AmbiguousTime(Zxid, Zxid),
     /// The state depends on transactions in this gap.
-    #[error("That state is in a gap of the history. {0}. Another member or a backup may have it")]
+    #[error(
+        "The state at the requested point is not available. {0}. Try another server or a backup"
+    )]
     InGap(Gap),
     /// No transaction has the zxid.
     #[error("There is no transaction {wanted}: {}", neighbours(*below, *above))]
@@ -51,13 +53,13 @@ pub enum Error {
     #[error("{0} did not exist at zxid {1}")]
     NoNode(String, Zxid),
     /// A snapshot lacks the ACL of this znode.
-    #[error("The snapshot lacks the ACL of {0}. Another member or a backup may have it")]
+    #[error("The ACL of {0} is missing from the snapshot. Try another server or a backup")]
     UnknownAcl(String),
     /// [`Budget::proceed`](crate::Budget::proceed) has ended the work.
-    #[error("The search has taken too long")]
+    #[error("The history search timed out")]
     Stopped,
     /// The znodes need more than [`Budget::memory_bytes`](crate::Budget::memory_bytes).
-    #[error("The znodes need more memory than a search may use")]
+    #[error("The selected znodes exceed the memory limit of a history search")]
     TooLarge,
 }
 
@@ -73,19 +75,19 @@ fn why_unreadable(error: &io::Error) -> String {
 fn neighbours(below: Zxid, above: Option<Zxid>) -> String {
     match above {
         Some(above) => format!("zxid {below} is followed by {above}"),
-        None => format!("the history ends with zxid {below}"),
+        None => format!("the last zxid is {below}"),
     }
 }
 
 fn why_no_snapshot(oldest: Option<Zxid>, reasons: &[String]) -> String {
     match oldest {
-        None => "There is no snapshot to begin with. Name the dataDir beside the dataLogDir".into(),
+        None => "No snapshot found. Specify the dataDir as well as the dataLogDir".into(),
         Some(oldest) if reasons.is_empty() => format!(
-            "That is before the history in these files: the oldest snapshot is of zxid {oldest}, \
-             and older ones were purged or set aside. A backup may reach further"
+            "The requested point is before the history in these files: the oldest snapshot is at \
+             zxid {oldest}, and older ones were purged or moved aside. Try an older backup"
         ),
         Some(_) => format!(
-            "No snapshot before that state can be used: {}. Another member or a backup may have one",
+            "No usable snapshot before the requested point: {}. Try another server or a backup",
             reasons.join("; ")
         ),
     }

@@ -60,7 +60,7 @@ impl History<'_> {
                 }
             }
             reasons.push(format!(
-                "{} was written while transactions went on, and has some up to {exact_from}",
+                "{} is a fuzzy snapshot that includes later changes, up to zxid {exact_from}",
                 file.name
             ));
         }

@@ -59,8 +59,8 @@ impl History<'_> {
             Ok(reach) => Ok(reach),
             Err(Failure::Budget(error)) => return Err(error),
             Err(Failure::File(error)) => Err(match error.kind() {
-                io::ErrorKind::NotFound => format!("{} was purged meanwhile", file.name),
-                io::ErrorKind::UnexpectedEof => format!("{} is unfinished or damaged", file.name),
+                io::ErrorKind::NotFound => format!("{} was purged during the search", file.name),
+                io::ErrorKind::UnexpectedEof => format!("{} is incomplete or corrupt", file.name),
                 _ => format!("{} cannot be read: {error}", file.name),
             }),
         };
@@ -272,5 +272,5 @@ impl Body<'_> {
 }
 
 fn damaged_length() -> Failure {
-    io::Error::new(io::ErrorKind::InvalidData, "a length in it is damaged").into()
+    io::Error::new(io::ErrorKind::InvalidData, "corrupt length field").into()
 }

@@ -80,7 +80,7 @@ impl Owned {
         let name = library.take(name);
         library.check(major, minor)?;
         String::from_utf8(name)
-            .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
+            .map_err(|_| Refusal::Kerberos("the principal is not valid UTF-8".to_owned()))
     }
 }
 
@@ -310,9 +310,9 @@ impl Context {
                 };
                 self.reset();
                 self.advance(&copy).map_err(|refusal| match refusal {
-                    Refusal::Kerberos(second) => {
-                        Refusal::Kerberos(format!("{text}; with the newest key: {second}"))
-                    }
+                    Refusal::Kerberos(second) => Refusal::Kerberos(format!(
+                        "{text}; retry with the newest key in the keytab: {second}"
+                    )),
                     other => other,
                 })
             }
@@ -321,7 +321,7 @@ impl Context {
         let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
         if step.is_open {
             // Only validated tokens are recorded, so strangers cannot fill the cache.
-            let parsed = parsed.ok_or(Refusal::Malformed("it is not an AP-REQ in DER form"));
+            let parsed = parsed.ok_or(Refusal::Malformed("not a DER-encoded Kerberos AP-REQ"));
             parsed
                 .and_then(|it| {
                     replay::record(it.fingerprint, &self.initiator()?, keys.clock_skew_s)
@@ -387,7 +387,7 @@ impl Context {
     /// failure.
     fn open(&self) -> Result<Handle, Refusal> {
         if self.context.handle.is_null() {
-            Err(Refusal::Kerberos("there is no context".to_owned()))
+            Err(Refusal::Kerberos("no GSSAPI security context is established".to_owned()))
         } else {
             Ok(self.context.handle)
         }
@@ -503,7 +503,10 @@ impl GssContext for Context {
 
     fn initiator(&mut self) -> Result<String, Refusal> {
         let peer = self.peer.as_ref().filter(|peer| !peer.handle.is_null());
-        peer.ok_or_else(|| Refusal::Kerberos("there is no peer".to_owned()))?.display()
+        peer.ok_or_else(|| {
+            Refusal::Kerberos("the GSSAPI security context has no peer name".to_owned())
+        })?
+        .display()
     }
 }
 

@@ -94,7 +94,7 @@ pub(crate) fn watch() -> Result<(), KerberosError> {
     if is_watched {
         Ok(())
     } else {
-        Err(KerberosError::Missing("there is no room for an exit handler".to_owned()))
+        Err(KerberosError::Missing("cannot register an exit handler".to_owned()))
     }
 }
 

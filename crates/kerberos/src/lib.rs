@@ -51,7 +51,7 @@ impl fmt::Display for KerberosError {
             Self::Missing(_) if cfg!(target_feature = "crt-static") => {
                 write!(
                     f,
-                    "Kerberos needs {}, which a statically linked program cannot load; use the \
+                    "Kerberos needs {}, which a statically linked binary cannot load; use the \
                      package for your distribution",
                     library::NAME
                 )
@@ -67,7 +67,7 @@ impl fmt::Display for KerberosError {
             Self::Incomplete(what) => {
                 write!(f, "the login module has no {what}; add it to the JAAS file")
             }
-            Self::Name(name) => write!(f, "{name:?} is no name"),
+            Self::Name(name) => write!(f, "invalid Kerberos principal or file name {name:?}"),
             Self::Library(text) => write!(f, "Kerberos: {text}"),
         }
     }

@@ -119,7 +119,7 @@ fn last_error() -> String {
     // SAFETY: the text is the calling thread's until its next call of this family.
     let text = unsafe { libc::dlerror() };
     if text.is_null() {
-        return "it cannot be loaded".to_owned();
+        return "cannot load the library".to_owned();
     }
     // SAFETY: it is not null, and ends with a zero.
     unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned()
@@ -152,7 +152,7 @@ pub(crate) enum CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Ending => f.write_str("this process is ending"),
+            Self::Ending => f.write_str("the process is exiting"),
             Self::Expired => f.write_str("the ticket has expired; run kinit"),
             Self::Failed(message) => {
                 let remedy = REMEDIES.iter().find(|(part, _)| message.contains(part));
@@ -323,13 +323,13 @@ pub(crate) const UNKNOWN_KEY_VERSION: &str = "Cannot find key for";
 
 /// What to do about the library's messages.
 const REMEDIES: [(&str, &str); 6] = [
-    ("Clock skew", "; set the clocks of both machines"),
+    ("Clock skew", "; synchronize the clocks of both machines"),
     ("Cannot contact any KDC", "; check krb5.conf and the KDC"),
     (
         "No key table entry found",
         "; the keytab has no such principal: correct the JAAS file, or add it with ktadd",
     ),
     ("Key table file", "; correct keyTab in the JAAS file, or the file's owner and mode"),
-    (UNKNOWN_PRINCIPAL, "; add the principal to the KDC, or connect by the host's own name"),
+    (UNKNOWN_PRINCIPAL, "; add the principal to the KDC, or connect using the canonical host name"),
     ("Cannot decrypt ticket", "; the keytab lacks the key that the KDC has used: export it again"),
 ];

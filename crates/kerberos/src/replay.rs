@@ -27,9 +27,9 @@ pub(crate) fn record(fingerprint: u64, client: &str, clock_skew_s: u32) -> Resul
     // The library checks a token's age by the wall clock, so entries must expire by it, too.
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now_s = u32::try_from(now_s).unwrap_or(u32::MAX);
-    cache()
-        .record(Entry::new(fingerprint, client, now_s, clock_skew_s), now_s)
-        .map_err(|reason| Refusal::Kerberos(format!("token of {client:?} rejected: {reason}")))
+    cache().record(Entry::new(fingerprint, client, now_s, clock_skew_s), now_s).map_err(|reason| {
+        Refusal::Kerberos(format!("Kerberos token of {client:?} rejected: {reason}"))
+    })
 }
 
 /// Returns the replay cache of this process, for [`import_replay_cache`] after a reload. It

@@ -61,7 +61,7 @@ fn set_flags(number: RawFd, flags: libc::c_int) -> io::Result<()> {
 pub fn inherit(number: RawFd) -> io::Result<OwnedFd> {
     // SAFETY: the call takes numbers and changes nothing.
     if number <= libc::STDERR_FILENO || unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
-        return Err(io::Error::other(format!("descriptor {number} was not inherited")));
+        return Err(io::Error::other(format!("file descriptor {number} was not inherited")));
     }
     set_flags(number, libc::FD_CLOEXEC)?;
     // SAFETY: the descriptor is open, and has no owner: whatever this program opens has

@@ -57,7 +57,7 @@ pub fn run(end: &Receiver<()>) {
             }
             // The kernel is older than 6.1, or hides the page map.
             Err(error) => {
-                log::debug!("Memory stays in small pages: {error}");
+                log::debug!("Cannot use huge pages: {error}");
                 return;
             }
         }

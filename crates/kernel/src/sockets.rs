@@ -124,7 +124,7 @@ mod calls {
     /// # Errors
     /// Always `Unsupported`.
     pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
-        Err(io::Error::new(ErrorKind::Unsupported, "only Linux has sockets without a file"))
+        Err(io::Error::new(ErrorKind::Unsupported, "abstract Unix sockets require Linux"))
     }
 }
 

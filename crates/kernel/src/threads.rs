@@ -10,28 +10,28 @@ const DIRECTORY: &str = "/proc/self/task";
 /// The purpose of system calls.
 #[cfg(linux_calls)]
 const CALLS: &[(libc::c_long, &str)] = &[
-    (libc::SYS_futex, "waits for work or a lock"),
-    (libc::SYS_epoll_pwait, "waits for sockets"),
+    (libc::SYS_futex, "waiting for work or a lock"),
+    (libc::SYS_epoll_pwait, "polling sockets"),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_epoll_wait, "waits for sockets"),
+    (libc::SYS_epoll_wait, "polling sockets"),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_poll, "waits for a socket"),
-    (libc::SYS_ppoll, "waits for a socket"),
-    (libc::SYS_accept4, "waits for a connection"),
-    (libc::SYS_recvfrom, "waits for data"),
-    (libc::SYS_recvmsg, "waits for data"),
-    (libc::SYS_sendto, "sends"),
-    (libc::SYS_nanosleep, "sleeps until its next turn"),
-    (libc::SYS_clock_nanosleep, "sleeps until its next turn"),
-    (libc::SYS_fsync, "syncs a file to the disk"),
-    (libc::SYS_fdatasync, "syncs a file to the disk"),
-    (libc::SYS_fallocate, "takes or gives back disk space"),
-    (libc::SYS_ftruncate, "takes or gives back disk space"),
-    (libc::SYS_read, "reads"),
-    (libc::SYS_pread64, "reads"),
-    (libc::SYS_write, "writes"),
-    (libc::SYS_writev, "writes"),
-    (libc::SYS_pwrite64, "writes"),
+    (libc::SYS_poll, "polling a socket"),
+    (libc::SYS_ppoll, "polling a socket"),
+    (libc::SYS_accept4, "waiting for a connection"),
+    (libc::SYS_recvfrom, "waiting for data"),
+    (libc::SYS_recvmsg, "waiting for data"),
+    (libc::SYS_sendto, "sending"),
+    (libc::SYS_nanosleep, "waiting for a timer"),
+    (libc::SYS_clock_nanosleep, "waiting for a timer"),
+    (libc::SYS_fsync, "in fsync"),
+    (libc::SYS_fdatasync, "in fsync"),
+    (libc::SYS_fallocate, "allocating or freeing disk space"),
+    (libc::SYS_ftruncate, "allocating or freeing disk space"),
+    (libc::SYS_read, "reading"),
+    (libc::SYS_pread64, "reading"),
+    (libc::SYS_write, "writing"),
+    (libc::SYS_writev, "writing"),
+    (libc::SYS_pwrite64, "writing"),
 ];
 #[cfg(not(linux_calls))]
 const CALLS: &[(libc::c_long, &str)] = &[];
@@ -82,9 +82,9 @@ fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
     let state = match stat.field(3)? {
         "R" => "running",
         "S" => "sleeping",
-        "D" => "waiting for a device",
+        "D" => "blocked on I/O",
         "T" | "t" => "stopped",
-        _ => "ending",
+        _ => "exiting",
     };
     let number = call.split_whitespace().next().and_then(|word| word.parse::<libc::c_long>().ok());
     let activity = match number.filter(|number| *number >= 0) {
@@ -107,12 +107,7 @@ mod tests {
     fn a_thread_is_described_by_what_the_kernel_says() {
         let call = |number: libc::c_long| format!("{number} 0x0 0x0\n");
         for (name, state, call, activity) in [
-            (
-                "SyncThread:0",
-                "D",
-                call(libc::SYS_fdatasync),
-                "waiting for a device; syncs a file to the disk",
-            ),
+            ("SyncThread:0", "D", call(libc::SYS_fdatasync), "blocked on I/O; in fsync"),
             ("a) b (c", "R", "running\n".to_owned(), "running"),
             ("NIOWorkerThread", "S", call(9999), "sleeping; in system call 9999"),
             ("Watchdog", "S", call(-1), "sleeping"),

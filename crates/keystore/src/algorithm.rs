@@ -27,7 +27,7 @@ const NAMES: [(&str, &str); 24] = [
     ("1.3.132.0.33", "P-224"),
     ("1.3.101.112", "Ed25519"),
     ("1.3.101.113", "Ed448"),
-    ("1.2.840.10045.2.1", "an elliptic curve without a name"),
+    ("1.2.840.10045.2.1", "an unnamed elliptic curve"),
 ];
 
 /// What people call an algorithm, or its object identifier. Takes an `AlgorithmIdentifier` without
@@ -49,7 +49,7 @@ mod tests {
         let of_key = [0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 0x06, 5, 0x2b, 0x81, 4, 0, 0x23];
         let cases = [
             (&of_key[..], "P-521"),
-            (&of_key[..9], "an elliptic curve without a name"),
+            (&of_key[..9], "an unnamed elliptic curve"),
             (&[6, 3, 0x2b, 0x65, 0x71], "Ed448"),
         ];
         for (identifier, name) in cases

@@ -63,15 +63,17 @@ pub struct AlternativeId {
 pub enum NoId {
     /// This many names match, and not one.
     #[error(
-        "{0} of its alternative names match ssl.x509.clientCertIdSanMatchType and \
-         ssl.x509.clientCertIdSanMatchRegex, and exactly one must"
+        "{0} of its subject alternative names match ssl.x509.clientCertIdSanMatchType and \
+         ssl.x509.clientCertIdSanMatchRegex, expected exactly one"
     )]
     Matches(usize),
     /// Nothing is extracted from the name.
-    #[error("ssl.x509.clientCertIdSanExtractRegex extracts nothing from its alternative name")]
+    #[error(
+        "ssl.x509.clientCertIdSanExtractRegex extracts nothing from its subject alternative name"
+    )]
     Empty,
     /// A name is malformed, has a control character, or is too costly to match.
-    #[error("one of its alternative names cannot be read")]
+    #[error("one of its subject alternative names is malformed")]
     Unreadable,
 }
 

@@ -42,7 +42,7 @@ pub struct Certificate {
 
 /// The bytes are no X.509 certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are no X.509 certificate")]
+#[error("invalid X.509 certificate")]
 pub struct NoCertificate;
 
 impl Certificate {

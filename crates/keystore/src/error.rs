@@ -44,34 +44,32 @@ impl fmt::Display for StoreError {
             Self::Unknown(Some(expected)) => {
                 write!(
                     f,
-                    "this is no {expected} store, nor one of another known format; use JKS, \
+                    "the file is not a {expected} store or in any other supported format; use JKS, \
                      PKCS12 or PEM"
                 )
             }
             Self::Unknown(None) => write!(f, "the format is unknown; use JKS, PKCS12 or PEM"),
             Self::Damaged(kind) => {
-                write!(f, "the {kind} store is damaged or cut short; copy or make it again")
+                write!(f, "the {kind} store is corrupt or truncated; copy or create it again")
             }
             Self::WrongPassword(kind) => {
                 write!(
                     f,
-                    "the password does not open this {kind} store; correct the password option \
-                     that belongs to it"
+                    "wrong password for this {kind} store; correct the store's password option"
                 )
             }
-            Self::PasswordMissing => write!(
-                f,
-                "the private key is encrypted; set the password option that belongs to the store"
-            ),
+            Self::PasswordMissing => {
+                write!(f, "the private key is encrypted; set the store's password option")
+            }
             Self::KeyPassword(alias) => write!(
                 f,
-                "the password of the store does not open its key {alias:?}; give both the same \
-                 one, for instance with keytool -keypasswd"
+                "cannot decrypt key {alias:?} with the store password; give the key the same \
+                 password, for example with keytool -keypasswd"
             ),
             Self::Bcfks => write!(
                 f,
-                "BCFKS stores with a signature are not supported; write this one with a password \
-                 alone, or as PKCS12"
+                "signed BCFKS stores are not supported; protect the store with a password only, or \
+                 convert it to PKCS12"
             ),
             Self::Jceks => write!(
                 f,
@@ -81,14 +79,14 @@ impl fmt::Display for StoreError {
             Self::BareCertificate => {
                 write!(
                     f,
-                    "this is a certificate in DER form, not a store; convert it with openssl x509 \
-                     -inform der -out FILE.pem"
+                    "the file is a DER certificate, not a key store or trust store; convert it \
+                     with openssl x509 -inform der -out FILE.pem"
                 )
             }
             Self::OldEncryption => write!(
                 f,
-                "the private key is encrypted in the form from before PKCS#8; convert it with \
-                 openssl pkcs8 -topk8 -in FILE -out NEW_FILE"
+                "the private key uses legacy PEM encryption, which is not supported; convert it to \
+                 PKCS#8 with openssl pkcs8 -topk8 -in FILE -out NEW_FILE"
             ),
             Self::Algorithm(name) => write!(
                 f,
@@ -97,8 +95,8 @@ impl fmt::Display for StoreError {
             ),
             Self::TooManyIterations(count) => write!(
                 f,
-                "the store asks for {count} iterations to derive its key, more than {}; make it \
-                 again with fewer",
+                "the store uses {count} key derivation iterations, more than the limit of {}; \
+                 recreate it with fewer",
                 crate::pbe::MOST_ITERATIONS
             ),
             Self::Certificate(which) => {

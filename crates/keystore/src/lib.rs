@@ -152,7 +152,7 @@ pub fn read(
     if contents.keys.is_empty() && !locked.is_empty() {
         return Err(locked.remove(0));
     }
-    contents.remarks.extend(locked.iter().map(|error| format!("a key is passed over: {error}")));
+    contents.remarks.extend(locked.iter().map(|error| format!("skipping a key: {error}")));
     Ok(contents)
 }
 

@@ -57,10 +57,10 @@ fn assemble(blocks: &[Block], password: &str) -> Result<Found, StoreError> {
         match block.bytes.as_deref().map(Certificate::from_der) {
             Some(Ok(certificate)) => certificates.push(certificate),
             Some(Err(_)) => return Err(StoreError::Certificate(format!("number {number}"))),
-            None => found.contents.remarks.push(format!(
-                "certificate number {number} is passed over, since it is cut short or has other \
-                 characters than those of Base64"
-            )),
+            None => found
+                .contents
+                .remarks
+                .push(format!("skipping certificate number {number}: truncated or invalid Base64")),
         }
     }
     if certificates.is_empty() && !found.contents.remarks.is_empty() {

@@ -133,7 +133,7 @@ fn what_is_not_supported_says_what_to_do() {
         (("x.jceks", &secret[..]), StoreError::Jceks, "-deststoretype PKCS12"),
         (store!("key-traditional.pem"), StoreError::OldEncryption, "openssl pkcs8 -topk8"),
         (("ca.der", &certificate), StoreError::BareCertificate, "openssl x509 -inform der"),
-        (("x.bcfks", &bcfks), StoreError::Bcfks, "with a signature"),
+        (("x.bcfks", &bcfks), StoreError::Bcfks, "signed BCFKS"),
         (("x.jks", b""), StoreError::Empty, "copy"),
         (("x.jks", b"hello"), StoreError::Unknown(Some(StoreType::Jks)), "no JKS store"),
         (("x", b"hello"), StoreError::Unknown(None), "use JKS, PKCS12 or PEM"),
@@ -191,7 +191,7 @@ fn pem_files_are_read_however_they_are_saved() {
     let disabled: String = text[authority..key].lines().map(|line| format!("# {line}\n")).collect();
     let contents = open((name, [&text[..authority], &disabled].concat().as_bytes()), "");
     assert_eq!(contents.trusted, expected.trusted[..1]);
-    assert!(contents.remarks[0].starts_with("certificate number 2 is passed over"));
+    assert!(contents.remarks[0].starts_with("skipping certificate number 2"));
     assert_eq!(refused((name, &bytes[..100]), ""), StoreError::Damaged(StoreType::Pem));
 }
 

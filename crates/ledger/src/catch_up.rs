@@ -44,7 +44,7 @@ pub enum SyncError {
     #[error("{0}")]
     TooEarly(String),
     /// The link has failed.
-    #[error("the link has failed: {0}")]
+    #[error("the connection to the learner failed: {0}")]
     Link(io::Error),
 }
 
@@ -179,7 +179,7 @@ pub fn synchronise_within(
         other => {
             if let Err(reason) = other {
                 warn!(
-                    "The log cannot serve a learner whose history ends with {}: {reason}",
+                    "Cannot sync a learner at zxid {} from the transaction log: {reason}",
                     job.peer_last
                 );
             }
@@ -197,7 +197,7 @@ pub fn synchronise_within(
     }
     if out.last < job.through {
         return Err(SyncError::Files(format!(
-            "the files end with {}, and {} is committed",
+            "the data files end at zxid {}, before the committed zxid {}",
             out.last, job.through
         )));
     }
@@ -222,8 +222,8 @@ fn plan_by_log(
     let about = lock(store).log_bytes_from(job.peer_last)?;
     if about > most.saturating_add(SPARE_BYTES) {
         info!(
-            "A learner is about {about} bytes of the log behind, the newest snapshot has \
-             {snapshot_bytes}: a snapshot"
+            "Syncing a learner by snapshot: it is behind by about {about} bytes of transaction \
+             log, and the newest snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
     }
@@ -255,8 +255,8 @@ fn plan_by_log(
     let log_bytes = replay.bytes().saturating_sub(in_memory as u64);
     if log_bytes > most {
         info!(
-            "A learner is {log_bytes} bytes of the log behind, the newest snapshot has \
-             {snapshot_bytes}: a snapshot"
+            "Syncing a learner by snapshot: it is behind by {log_bytes} bytes of transaction log, \
+             and the newest snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
     }
@@ -296,7 +296,7 @@ fn needs_later_snapshot(
 fn reaches(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError> {
     if from < job.files_through && replay.last() < job.files_through {
         return Err(SyncError::TooEarly(format!(
-            "the log ends with {} and does not reach {}",
+            "the transaction log ends at zxid {}, before the required zxid {}",
             replay.last(),
             job.files_through
         )));
@@ -319,7 +319,9 @@ fn send_snapshot(
     let file = if job.is_tree_committed { None } else { open().ok().filter(is_readable) };
     let stream = take.filter(|_| file.is_none()).and_then(|take| {
         take(job.files_through)
-            .inspect_err(|error| info!("Cannot stream the tree to a learner: {error}"))
+            .inspect_err(|error| {
+                info!("Cannot stream a snapshot from memory to a learner: {error}")
+            })
             .ok()
     });
     let log = if let Some(SnapshotStream { zxid, chunks }) = stream {
@@ -339,7 +341,7 @@ fn send_snapshot(
 }
 
 fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut Outflow<'_>) -> Result<(), SyncError> {
-    info!("Sending the snapshot {zxid} to a learner whose history ends with {}", job.peer_last);
+    info!("Sending the snapshot {zxid} to a learner whose last zxid is {}", job.peer_last);
     out.last = zxid;
     out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
     out.flush()
@@ -365,7 +367,7 @@ fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
     let log = store.read_log(zxid)?;
     if !reaches(zxid, &log, job)? {
         return Err(SyncError::Files(format!(
-            "the log behind the snapshot {zxid} leaves {} out",
+            "the transaction log after snapshot {zxid} does not contain zxid {}",
             job.files_through
         )));
     }
@@ -381,9 +383,7 @@ fn send_file(
     loop {
         let piece = reader.fill_buf()?;
         if piece.is_empty() {
-            return Err(SyncError::Files(format!(
-                "the snapshot {zxid} ends in the middle of its body"
-            )));
+            return Err(SyncError::Files(format!("snapshot {zxid} is truncated")));
         }
         let end = scanner.feed(piece).map_err(|error| SyncError::Files(error.to_string()))?;
         let length = end.unwrap_or(piece.len());

@@ -140,7 +140,7 @@ impl Ledger {
                 self.store()
                     .epochs()
                     .set_accepted(epoch)
-                    .map_err(|e| LedgerError::new(format!("acceptedEpoch: {e}")))?;
+                    .map_err(|e| LedgerError::new(format!("cannot write acceptedEpoch: {e}")))?;
                 Ok(Stepped::Unchanged)
             }
             DiskStep::AnnounceEpoch(epoch) => {
@@ -151,7 +151,7 @@ impl Ledger {
                 self.store()
                     .epochs()
                     .announce_current(epoch)
-                    .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
+                    .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
                 Ok(Stepped::Unchanged)
             }
             DiskStep::CommitEpoch(epoch) => self.commit_epoch(epoch),
@@ -182,7 +182,7 @@ impl Ledger {
         self.store()
             .epochs()
             .set_current(epoch)
-            .map_err(|e| LedgerError::new(format!("currentEpoch: {e}")))?;
+            .map_err(|e| LedgerError::new(format!("cannot write currentEpoch: {e}")))?;
         Ok(adopted.map_or(Stepped::Unchanged, Stepped::Adopted))
     }
 
@@ -197,8 +197,8 @@ impl Ledger {
             return self.log().roll().map(drop).map_err(LedgerError::new);
         }
         Err(LedgerError::new(format!(
-            "the log of {lost} was removed while the server was running. Start it again: it gets \
-             what is missing from the leader"
+            "the transaction log with zxid {lost} was removed while the server was running. \
+             Restart the server so that it gets the missing transactions from the leader"
         )))
     }
 
@@ -255,11 +255,11 @@ impl Ledger {
         let tree = load_tree(&self.store(), self.options.tree)?;
         if tree.last_zxid() != zxid && !mutant!(SnapshotNotCut) {
             return Err(LedgerError::new(format!(
-                "the files end with {} after they were cut at {zxid}",
+                "the data ends at zxid {} after truncation, expected {zxid}",
                 tree.last_zxid()
             )));
         }
-        info!("The tree was built anew at {zxid}; it had been at {applied}");
+        info!("Reloaded the data tree after truncation to zxid {zxid}; it was at {applied}");
         Ok(Stepped::Replaced(Box::new(tree)))
     }
 
@@ -271,7 +271,9 @@ impl Ledger {
     /// [`Ledger::adopt`] (`staged-until-complete`).
     fn install(&mut self, zxid: Zxid, received: Option<Received>) -> Result<Stepped, LedgerError> {
         self.close_log()?;
-        let failed = |e: io::Error| LedgerError::new(format!("snapshot {zxid}: {e}"));
+        let failed = |e: io::Error| {
+            LedgerError::new(format!("cannot install snapshot {zxid} from the leader: {e}"))
+        };
         let tree = match received.filter(|received| received.zxid == zxid) {
             Some(received) => match self.load_received(received) {
                 Ok(tree) => tree,
@@ -298,7 +300,11 @@ impl Ledger {
                 write_whole(&mut tree, writer, SnapshotEnd::default()).map_err(failed)?;
                 tree
             }
-            None => return Err(LedgerError::new(format!("the snapshot {zxid} has not come"))),
+            None => {
+                return Err(LedgerError::new(format!(
+                    "snapshot {zxid} was not received from the leader"
+                )));
+            }
         };
         let log = self.store().staged_log(self.options.log.clone(), zxid);
         self.log = Some(log);
@@ -339,12 +345,15 @@ impl Ledger {
         let epoch = i64::from(last.epoch()).max(announced);
         epochs
             .announce_current(epoch)
-            .map_err(|e| LedgerError::new(format!("currentEpoch.tmp: {e}")))?;
+            .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
 
         self.store()
             .adopt_staged(last)
-            .map_err(|e| LedgerError::new(format!("the new history: {e}")))?;
-        info!("The history of the leader has taken the place of ours, through {last}");
+            .map_err(|e| LedgerError::new(format!("cannot install the leader's snapshot: {e}")))?;
+        info!(
+            "Replaced the local data with the leader's snapshot and transactions, up to zxid \
+             {last}"
+        );
         self.reopen_log()?;
         Ok(Some(last))
     }
@@ -357,9 +366,9 @@ impl Ledger {
         }
         // The staged log is removed, so it is dropped without an fsync.
         self.log = None;
-        self.store()
-            .drop_staged()
-            .map_err(|e| LedgerError::new(format!("the snapshot that was not completed: {e}")))?;
+        self.store().drop_staged().map_err(|e| {
+            LedgerError::new(format!("cannot discard the snapshot of an aborted sync: {e}"))
+        })?;
         self.reopen_log()?;
         let tree = if self.is_lost()? {
             let mut tree = Tree::new(self.options.tree);
@@ -368,7 +377,10 @@ impl Ledger {
         } else {
             load_tree(&self.store(), self.options.tree)?
         };
-        info!("The history ends with {} as before", tree.last_zxid());
+        info!(
+            "Discarded the snapshot of an aborted sync; local data is unchanged at zxid {}",
+            tree.last_zxid()
+        );
         Ok(Stepped::Replaced(Box::new(tree)))
     }
 }
@@ -384,7 +396,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
     let newest = store.newest_snapshot().map_err(LedgerError::new)?;
     let (zxid, mut reader) = newest.ok_or_else(|| {
         LedgerError::new(
-            "there is no snapshot: somebody has removed the files while the server was running",
+            "no snapshot found: the data files were removed while the server was running",
         )
     })?;
     let mut tree = crate::load(&mut reader, options).map_err(LedgerError::new)?;

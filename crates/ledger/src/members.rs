@@ -37,8 +37,8 @@ fn file_counts(proposed: &Config, known: &KnownConfigs, tree: &Tree, epoch: i64)
         return true;
     }
     warn!(
-        "The configuration {:x} was proposed in an earlier life of this server: its history ends \
-         with {}, before that. It is set aside",
+        "Ignoring the uncommitted dynamic configuration {:x}: the local data ends at zxid {}, \
+         before that reconfig. The data directory was probably emptied or restored",
         proposed.version,
         tree.last_zxid()
     );
@@ -78,8 +78,9 @@ pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
         None => tree.show_newer_config(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
         Some(other) => {
             warn!(
-                "The history is a copy: its configuration, {:x}, has this server at another \
-                 address. The servers of our own files count",
+                "Ignoring configuration {:x} in /zookeeper/config: it lists this server at a \
+                 different address, so the data appears to be copied from another ensemble. Using \
+                 the servers in the local configuration files",
                 other.version
             );
             tree.show_config(&text, version, time_ms);

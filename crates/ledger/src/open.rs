@@ -40,7 +40,8 @@ pub fn open(
             Ok(_) => {}
             Err(OpenError::Damaged(damaged)) => {
                 warn!(
-                    "{} does not fit the log, and nothing else proves the state: {damaged}",
+                    "{} does not match the transaction log, but is used because recovery without \
+                     it failed: {damaged}",
                     foreign[foreign.len() - 1]
                 );
                 return open(&before);

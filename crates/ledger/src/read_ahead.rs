@@ -47,7 +47,7 @@ fn read_on_two_threads(
                 batch.records.push((zxid, batch.bytes.len()));
                 if batch.bytes.len() >= BATCH_BYTES {
                     sender.send(Ok(std::mem::take(&mut batch))).map_err(|_| LedgerError {
-                        reason: "nobody takes the records".to_owned(),
+                        reason: "transaction log replay has stopped".to_owned(),
                     })?;
                 }
                 Ok(())

@@ -66,7 +66,10 @@ impl LinkReader {
         }
         if self.input.len() > longest.saturating_mul(2).saturating_add(bytes.len()) {
             // A packet may announce thousands of identities, each within its own bound.
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a packet that does not end"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "quorum packet exceeds the size limit",
+            ));
         }
         Ok(())
     }

@@ -81,7 +81,7 @@ impl SnapshotReceiver {
     /// If [`SnapshotReceiver::feed`] has not returned the end.
     pub fn finish(self) -> Received {
         assert_eq!(self.signed, Some(SIGNATURE.len()), "only a whole snapshot is finished");
-        info!("The snapshot {} has come, {} bytes", self.zxid, self.bytes);
+        info!("Received snapshot {} from the leader: {} bytes", self.zxid, self.bytes);
         Received { zxid: self.zxid, on_progress: Box::new(|| {}), writer: Box::new(self.writer) }
     }
 }

@@ -95,7 +95,7 @@ fn replay_until(
     let (mut is_right, mut tail) = (true, is_there.then(Tail::new));
     each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
-            reason: format!("transaction {zxid} in the log cannot be read: {e}"),
+            reason: format!("cannot decode transaction {zxid} in the log: {e}"),
         })?;
         record(zxid, payload);
         if let Some(tail) = &mut tail {

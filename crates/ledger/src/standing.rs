@@ -21,15 +21,15 @@ pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damag
         })?;
     match epochs.standing {
         Standing::Gap => warn!(
-            "{} This server has no vote before a leader has synchronised it. Is the disk of \
-             dataLogDir mounted? Otherwise wait until the others serve. Only if they never will, \
-             since what is missing is gone for good or an older copy was put on all members: \
-             start the others first, then create the file `initialize` in dataLogDir (dataDir \
-             without one) and start this server again.",
+            "{} This server cannot vote until it has synced with a leader. Check that the \
+             dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
+             Only if they never can, because the data is permanently lost or all servers were \
+             restored from an older copy: start the others first, then create the file \
+             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server.",
             epochs.reason
         ),
         Standing::New if !epochs.reason.is_empty() => {
-            warn!("{} This server begins like a new member.", epochs.reason)
+            warn!("{} This server joins the ensemble like a new member.", epochs.reason)
         }
         Standing::New | Standing::Whole => {}
     }

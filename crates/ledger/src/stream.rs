@@ -77,7 +77,9 @@ impl<T: SharedTree> Source<T> {
         let is_last = self.tree.with_tree(|tree| {
             view.saved_bytes(tree).map(|_| view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
         });
-        if is_last.ok_or_else(|| io::Error::other("the tree was replaced during the transfer"))? {
+        if is_last.ok_or_else(|| {
+            io::Error::other("the data tree was replaced during the snapshot transfer")
+        })? {
             self.end();
         }
         Ok(Some(chunk))

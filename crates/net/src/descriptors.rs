@@ -83,7 +83,8 @@ impl fmt::Display for DescriptorSupply {
         let Self { limit, reserve, .. } = self;
         write!(
             f,
-            "the last {reserve} of {limit} descriptors are kept for files, members and probes"
+            "the last {reserve} of {limit} file descriptors are reserved for data files, quorum \
+             connections and health probes"
         )
     }
 }

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JuteError {
     /// The bytes end within the record.
-    #[error("the bytes end within a record")]
+    #[error("unexpected end of input in a record")]
     EndOfInput,
     /// A length exceeds the limit, or is negative and not -1.
     #[error("Unreasonable length = {0}")]

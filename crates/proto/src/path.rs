@@ -13,13 +13,13 @@ pub enum PathError {
     #[error("the path ends with /")]
     EndsWithSlash,
     /// `//` at this character.
-    #[error("an empty component at character {0}")]
+    #[error("empty path component at character {0}")]
     EmptyComponent(usize),
     /// `.` or `..` before this character.
-    #[error(". or .. before character {0}")]
+    #[error("relative path component (. or ..) before character {0}")]
     RelativeComponent(usize),
     /// A forbidden character at this position.
-    #[error("a character that is not allowed at {0}")]
+    #[error("invalid character at position {0}")]
     BadCharacter(usize),
 }
 

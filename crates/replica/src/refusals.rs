@@ -39,44 +39,53 @@ impl Reason {
     const COUNT: usize = Self::DiskFull as usize + 1;
 
     fn text(self, limit_bytes: i32) -> String {
-        let limit = format!("more than {limit_bytes} bytes (jute.maxbuffer and its extra size)");
+        let limit = format!("{limit_bytes} bytes (jute.maxbuffer plus its extrasize)");
         match self {
             Self::Ephemerals => format!(
-                "the paths of its ephemeral znodes would take {limit} in the transaction that \
-                 closes it, so it gets QuotaExceeded. Spread the znodes over more sessions, or, on \
+                "too many ephemeral znodes (QuotaExceeded): their paths in the closeSession \
+                 transaction would exceed {limit}. Spread the znodes over more sessions, or, on \
                  all servers, raise jute.maxbuffer or set closeSessionTxn.enabled=false"
             ),
             Self::AclOfCreate | Self::AclOfSetAcl => format!(
-                "its ACL, with the connection's identities in place of auth, would have {limit}. \
-                 Use fewer entries or identities, or raise jute.maxbuffer on all servers"
+                "the ACL would exceed {limit} after expanding the auth scheme to the client's \
+                 identities. Use fewer ACL entries or identities, or raise jute.maxbuffer on all \
+                 servers"
             ),
             Self::Transaction => format!(
-                "its transaction would have {limit}. Split the request, or raise jute.maxbuffer \
+                "the transaction would exceed {limit}. Split the request, or raise jute.maxbuffer \
                  on all servers"
             ),
-            Self::SessionLikeOwner => "an ephemeral znode with this session's id would be taken \
-                 for a container or TTL node. Give the server that opened the session a myid below \
-                 255, or below 128 with emulate353TTLNodes"
-                .to_owned(),
-            Self::TtlWithoutFlag => "its createTTL has the flags of another kind of znode, on \
-                 which ZooKeeper would end. Use the mode PERSISTENT_WITH_TTL or \
-                 PERSISTENT_SEQUENTIAL_WITH_TTL"
-                .to_owned(),
-            Self::QuotaOfRoot => "it sets a quota on the root, with which ZooKeeper could not \
-                 start. Set quotas on the znodes below the root"
-                .to_owned(),
-            Self::QuotaUsage => "it writes a zookeeper_stats znode that ZooKeeper could not \
-                 read. Leave the znode to the server, or write count=NUMBER,bytes=NUMBER"
-                .to_owned(),
+            Self::SessionLikeOwner => {
+                "cannot create an ephemeral znode, because this session id as ephemeralOwner would \
+                 denote a container or TTL znode. Give the server that created the session a myid \
+                 below 255, or below 128 with emulate353TTLNodes"
+                    .to_owned()
+            }
+            Self::TtlWithoutFlag => {
+                "createTTL with a non-TTL create mode would crash a ZooKeeper server. Use \
+                 PERSISTENT_WITH_TTL or PERSISTENT_SEQUENTIAL_WITH_TTL"
+                    .to_owned()
+            }
+            Self::QuotaOfRoot => {
+                "a quota on the root znode would prevent ZooKeeper from starting. Set quotas on \
+                 znodes below the root"
+                    .to_owned()
+            }
+            Self::QuotaUsage => {
+                "invalid data for a zookeeper_stats znode, which ZooKeeper could not parse. Let \
+                 the server maintain this znode, or write count=NUMBER,bytes=NUMBER"
+                    .to_owned()
+            }
             Self::Removal => format!(
-                "its recursive removal would log more than {} bytes of deletes in one transaction, \
-                 so it gets NotEmpty. ClickHouse then deletes the znodes piece by piece, and \
-                 another client has to do the same",
+                "removeRecursive needs a transaction of more than {} bytes, so it fails with \
+                 NotEmpty. Delete the znodes in smaller batches; ClickHouse does so automatically",
                 max_removal_bytes(limit_bytes.unsigned_abs() as usize)
             ),
-            Self::DiskFull => "the disk of the transaction log is full. Make room there, and the \
-                 server goes on by itself"
-                .to_owned(),
+            Self::DiskFull => {
+                "the transaction log disk is full. Free some space; writes then resume \
+                 automatically"
+                    .to_owned()
+            }
         }
     }
 }
@@ -97,7 +106,7 @@ impl Refusals {
     #[cold]
     pub fn log(&mut self, now_ms: u64, session: SessionId, reason: Reason, limit_bytes: i32) {
         let Some(more) = self.admit(now_ms, session, reason) else { return };
-        warn!("A request of session {session} is refused: {}{more}", reason.text(limit_bytes));
+        warn!("Rejected a request of session {session}: {}{more}", reason.text(limit_bytes));
     }
 
     /// Returns the number of refusals that were left out, if this one gets a line.

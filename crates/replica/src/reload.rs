@@ -29,16 +29,16 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Busy {
     /// Requests are in flight.
-    #[error("requests of clients are still waiting for their answers")]
+    #[error("client requests are still in flight")]
     Requests,
     /// Commits, outputs or items of an inbox have not been handled.
-    #[error("the server has not finished the work for committed transactions")]
+    #[error("committed transactions are still being processed")]
     Work,
     /// Clients wait for a leader, or the leader is handing over.
-    #[error("the ensemble is changing its leader")]
+    #[error("a leader election or leadership transfer is in progress")]
     Election,
     /// The member's lease is not fresh.
-    #[error("no leader has confirmed this member lately")]
+    #[error("this server has had no recent contact with the quorum")]
     OutOfTouch,
     /// A change of the ensemble is logged and not committed.
     #[error("a reconfiguration of the ensemble is in progress")]

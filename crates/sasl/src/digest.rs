@@ -68,26 +68,26 @@ impl DigestAcceptor {
             return Err(Refusal::Malformed("the charset is not utf-8"));
         }
         if directives.maxbuf.as_deref().is_some_and(|size| !is_number(size)) {
-            return Err(Refusal::Malformed("maxbuf is no number"));
+            return Err(Refusal::Malformed("maxbuf is not a number"));
         }
         let user =
             directives.username.as_deref().ok_or(Refusal::Malformed("username is missing"))?;
         let user = java_string::decode(user);
         if directives.realms != [self.service.realm().as_bytes()] {
-            return Err(Refusal::Malformed("the realm is another one"));
+            return Err(Refusal::Malformed("realm mismatch"));
         }
         if directives.nonce.as_deref() != Some(self.nonce.as_bytes()) {
-            return Err(Refusal::Malformed("the nonce is another one"));
+            return Err(Refusal::Malformed("nonce mismatch"));
         }
         let cnonce = directives.cnonce.as_deref().ok_or(Refusal::Malformed("cnonce is missing"))?;
         if directives.qop.as_deref().is_some_and(|qop| qop != b"auth") {
-            return Err(Refusal::Malformed("the quality of protection is not auth"));
+            return Err(Refusal::Malformed("the quality of protection (qop) is not auth"));
         }
         let uri = directives
             .uri
             .as_deref()
             .filter(|uri| uri.eq_ignore_ascii_case(self.service.uri().as_bytes()));
-        let uri = uri.ok_or(Refusal::Malformed("the digest-uri is another one"))?;
+        let uri = uri.ok_or(Refusal::Malformed("digest-uri mismatch"))?;
         let response =
             directives.response.as_deref().ok_or(Refusal::Malformed("response is missing"))?;
         let password = self.users.password(&user);
@@ -125,7 +125,7 @@ impl Acceptor for DigestAcceptor {
             // Any other first token is ignored: a client may be trying to resume an earlier login.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
-            Turn::Over => return Err(Refusal::Malformed("the login is over")),
+            Turn::Over => return Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
         let challenge = format!(
             "realm=\"{}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess",
@@ -189,7 +189,9 @@ impl DigestInitiator {
         };
         let offered = directives.qop.as_deref().unwrap_or(b"auth");
         if !offered.split(|byte| b", \t\r\n".contains(byte)).any(|qop| qop == b"auth") {
-            return Err(Refusal::Malformed("the server wants to protect what follows"));
+            return Err(Refusal::Malformed(
+                "the server requires a SASL security layer, which is not supported",
+            ));
         }
         let nonce = directives.nonce.as_deref().ok_or(Refusal::Malformed("nonce is missing"))?;
         let realm = java_string::decode(directives.realms.first().map_or(&[][..], Vec::as_slice));
@@ -246,7 +248,7 @@ impl Initiator for DigestInitiator {
                     Err(Refusal::UnprovenServer)
                 }
             }
-            State::Over => Err(Refusal::Malformed("the login is over")),
+            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }
@@ -398,7 +400,7 @@ impl Directives {
             _ => return Ok(()),
         };
         if field.replace(value).is_some() {
-            Err(Refusal::Malformed("a directive is there twice"))
+            Err(Refusal::Malformed("duplicate directive"))
         } else {
             Ok(())
         }
@@ -418,15 +420,14 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
         loop {
             match bytes.next() {
                 Some(b'"') => break,
-                Some(b'\\') => {
-                    value.push(*bytes.next().ok_or(Refusal::Malformed("a quote is not closed"))?)
-                }
+                Some(b'\\') => value
+                    .push(*bytes.next().ok_or(Refusal::Malformed("unterminated quoted value"))?),
                 Some(byte) => value.push(*byte),
-                None => return Err(Refusal::Malformed("a quote is not closed")),
+                None => return Err(Refusal::Malformed("unterminated quoted value")),
             }
         }
         if bytes.as_slice().first().is_some_and(|&byte| byte != b',' && !is_blank(byte)) {
-            return Err(Refusal::Malformed("something follows a quoted value"));
+            return Err(Refusal::Malformed("unexpected text after a quoted value"));
         }
     } else {
         let end =

@@ -64,12 +64,14 @@ impl GssAcceptor {
         let answer = self.context.unwrap(token)?;
         let (choice, acts_as) = answer
             .split_first_chunk::<4>()
-            .ok_or(Refusal::Malformed("the choice of a layer is too short"))?;
+            .ok_or(Refusal::Malformed("the security layer selection is too short"))?;
         if choice[0] != NO_LAYER {
-            return Err(Refusal::Malformed("the client has chosen a layer that was not offered"));
+            return Err(Refusal::Malformed(
+                "the client selected a security layer that was not offered",
+            ));
         }
         let acts_as = std::str::from_utf8(acts_as)
-            .map_err(|_| Refusal::Malformed("the name is not in UTF-8"))?;
+            .map_err(|_| Refusal::Malformed("the authorization id is not valid UTF-8"))?;
         let acts_as = Some(acts_as.to_owned()).filter(|name| !name.is_empty());
         Ok(Verdict::Done(Authenticated { name: self.context.initiator()?, acts_as, token: None }))
     }
@@ -93,13 +95,15 @@ impl Acceptor for GssAcceptor {
                     // security layers is sent at once.
                     None if step.is_open => self.offer(),
                     // MIT's library says so of some tokens that are none of Kerberos.
-                    None => Err(Refusal::Malformed("there is no answer to it")),
+                    None => Err(Refusal::Malformed(
+                        "GSSAPI produced no response; it may not be a Kerberos token",
+                    )),
                 }
             }
             State::Opened if token.is_empty() => self.offer(),
-            State::Opened => Err(Refusal::Malformed("a token came where none was due")),
+            State::Opened => Err(Refusal::Malformed("expected an empty token")),
             State::Layers => self.finish(token),
-            State::Over => Err(Refusal::Malformed("the login is over")),
+            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }
@@ -132,12 +136,14 @@ impl Initiator for GssInitiator {
             State::Layers | State::Opened => {
                 let offer = self.context.unwrap(token)?;
                 if offer.len() != 4 || offer[0] & NO_LAYER == 0 {
-                    return Err(Refusal::Malformed("the server wants to protect what follows"));
+                    return Err(Refusal::Malformed(
+                        "the server requires a SASL security layer, which is not supported",
+                    ));
                 }
                 // An empty authorization id stands for the authentication id.
                 self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(Initiative::SendLast)
             }
-            State::Over => Err(Refusal::Malformed("the login is over")),
+            State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }
     }
 }

@@ -48,12 +48,12 @@ pub enum Initiative {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The peer's token breaks the rules; the text says which.
-    #[error("the peer's token is malformed: {0}")]
+    #[error("invalid SASL token from the peer: {0}")]
     Malformed(&'static str),
     /// The peer's token is one of another mechanism.
     #[error(
-        "the peer logs in with {theirs}, and our JAAS file asks for {ours}; both files must name \
-         the same kind of login module"
+        "SASL mechanism mismatch: the peer uses {theirs}, but the local JAAS file configures \
+         {ours}; use the same kind of login module on both sides"
     )]
     OtherMechanism {
         /// The peer's.
@@ -62,13 +62,15 @@ pub enum Refusal {
         ours: &'static str,
     },
     /// There is no such user.
-    #[error("there is no user {0:?}; add the option user_NAME to the JAAS section")]
+    #[error("unknown user {0:?}; add the option user_NAME to the JAAS section")]
     UnknownUser(String),
     /// The password is wrong.
-    #[error("the password of {0:?} is wrong; both JAAS files must have the same one")]
+    #[error(
+        "wrong password for user {0:?}; the JAAS files on both sides must have the same password"
+    )]
     WrongPassword(String),
     /// The authorization id differs from the authentication id.
-    #[error("{name:?} may not act as {acts_as:?}")]
+    #[error("{name:?} is not authorized to act as {acts_as:?}")]
     ActsAsOther {
         /// The authentication id.
         name: String,
@@ -76,10 +78,12 @@ pub enum Refusal {
         acts_as: String,
     },
     /// The peer is authenticated, but not authorized.
-    #[error("{0:?} is not one of the members; its principal needs the host of its server line")]
+    #[error(
+        "{0:?} is not an ensemble member; the host in its principal must match its server.N line"
+    )]
     NotAdmitted(String),
     /// The server has not proven that it knows our password.
-    #[error("the server does not know our password")]
+    #[error("mutual authentication failed: the server did not prove that it knows the password")]
     UnprovenServer,
     /// What the Kerberos library says.
     #[error("{0}")]

@@ -34,15 +34,15 @@ impl<'a> Principal<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// No `service[/host]@REALM`.
-    #[error("{0:?} is no principal")]
+    #[error("invalid Kerberos principal {0:?}")]
     Malformed(String),
     /// No rule applies.
     #[error("no rule of security.auth_to_local applies to {0:?}; add one for its realm")]
     NoRule(String),
     /// A rule asks for a group that is not there, or is too costly to match.
     #[error(
-        "the rule of security.auth_to_local that applies to {0:?} asks for a group that it does \
-         not have, or backtracks too much; correct it"
+        "the security.auth_to_local rule for {0:?} refers to a nonexistent group, or exceeds the \
+         regex backtracking limit; correct the rule"
     )]
     BadRule(String),
 }

@@ -59,10 +59,10 @@ pub enum QuorumError {
     #[error("Learner not trying to authenticate and authentication is required")]
     NoLogin,
     /// The bytes are no packet.
-    #[error("the peer has sent no packet of a login")]
+    #[error("the peer sent an invalid quorum authentication packet")]
     Malformed,
     /// The other side has refused us.
-    #[error("the peer has refused our login; its log says why")]
+    #[error("the peer rejected this server's authentication; see the peer's log for the reason")]
     RefusedByPeer,
     /// The peer cannot be authenticated, or is not authorized.
     #[error("{0}")]
@@ -140,7 +140,7 @@ impl QuorumAcceptor {
                 if let Verdict::Done(peer) = &verdict {
                     self.members.admit(peer)?;
                 } else if self.rounds > MOST_ROUNDS {
-                    return Err(Refusal::Malformed("the login takes too many rounds"));
+                    return Err(Refusal::Malformed("too many SASL rounds"));
                 }
                 Ok(verdict)
             });

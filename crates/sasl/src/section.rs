@@ -67,7 +67,7 @@ impl Section {
             match open(login, true) {
                 Ok(opened) => return Ok(opened),
                 Err(error) => self.remarks.push(format!(
-                    "a login module that is not required has failed, and the next one is used: \
+                    "a JAAS login module that is not required has failed; trying the next one: \
                      {error}"
                 )),
             }
@@ -105,7 +105,8 @@ impl JaasFile {
                     }
                     needs_kerberos = true;
                 }
-                remarks.push(format!("{error} (it is passed over, since another one can decide)"));
+                remarks
+                    .push(format!("{error} (skipped, because another login module is sufficient)"));
                 unusable.get_or_insert(error);
                 continue;
             }
@@ -117,8 +118,8 @@ impl JaasFile {
                 }));
             } else {
                 remarks.push(format!(
-                    "{at}: the login module {} cannot be run; its options username, password and \
-                     user_NAME are used for DIGEST-MD5",
+                    "{at}: cannot load the Java login module {}; its options username, password \
+                     and user_NAME are used for DIGEST-MD5",
                     shown.unwrap_or("(hidden)")
                 ));
             }
@@ -127,13 +128,15 @@ impl JaasFile {
                 has_passwords = true;
                 is_decided |= module.flag == Flag::Sufficient;
             } else if is_decided || needs_kerberos {
-                remarks.push(format!("{at}: an earlier module decides, so this one is not used"));
+                remarks.push(format!(
+                    "{at}: this login module is not used, because an earlier one takes precedence"
+                ));
             } else {
                 let login = KerberosLogin::read(module);
                 if login.principal.as_ref().is_some_and(|principal| principal.contains("/_HOST")) {
                     remarks.push(format!(
-                        "{at}: _HOST in a principal is not replaced, as in Java; write the host, \
-                         or ${{name}} for a -D option"
+                        "{at}: _HOST in a principal is not replaced (nor is it by ZooKeeper); \
+                         write the host name, or ${{name}} to insert a -D property"
                     ));
                 }
                 logins.push(Login::Kerberos(login));

@@ -90,12 +90,12 @@ fn offered(modules: &str) -> (Vec<String>, Vec<String>) {
 fn modules_and_options_count_as_in_java() {
     for (modules, logins, remark) in [
         ("Plain required user_a=x;", &["a=x"][..], ""),
-        ("my.Own required user_a=x;", &["a=x"], "my.Own cannot be run"),
-        ("my.Own optional;\nDigest required user_a=x;", &["a=x"], "passed over"),
-        ("Krb5 sufficient useKeyTab=true;\nmy.Own required;", &["default"], "passed over"),
+        ("my.Own required user_a=x;", &["a=x"], "cannot load the Java login module my.Own"),
+        ("my.Own optional;\nDigest required user_a=x;", &["a=x"], "skipped"),
+        ("Krb5 sufficient useKeyTab=true;\nmy.Own required;", &["default"], "skipped"),
         ("Digest required user_a=x; Plain required user_a=y;", &["a=y"], ""),
         ("Digest required user_a=x\nserviceName=z;", &["a=x"], "no option \"serviceName\""),
-        ("Digest sufficient user_a=x; Krb5 required;", &["a=x"], "an earlier module decides"),
+        ("Digest sufficient user_a=x; Krb5 required;", &["a=x"], "an earlier one takes precedence"),
         ("Digest required user_a=x; Krb5 required useKeyTab=true;", &["default"], ""),
         ("Krb5 optional useKeyTab=TRUE keyTab=k; Digest required user_a=x;", &["k", "a=x"], ""),
         ("Krb5 required useKeyTab=true keytab=k;", &["default"], "no option \"keytab\""),
@@ -240,7 +240,10 @@ fn a_client_gets_its_identities() {
     );
     assert_eq!(
         login.failure(),
-        Some("the password of \"bob\" is wrong; both JAAS files must have the same one")
+        Some(
+            "wrong password for user \"bob\"; the JAAS files on both sides must have the same \
+             password"
+        )
     );
     assert_eq!(
         login.step(response.as_bytes()),
@@ -395,7 +398,8 @@ fn peers_with_another_mechanism_are_told_apart_from_wrong_ones() {
         let message = refusal.to_string();
         assert!(
             message.starts_with(&format!(
-                "the peer logs in with {theirs}, and our JAAS file asks for {ours}"
+                "SASL mechanism mismatch: the peer uses {theirs}, but the local JAAS file \
+                 configures {ours}"
             )),
             "{message}"
         );

@@ -305,8 +305,8 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
     let mut files = Files::list(disk, directories)?;
     if files.is_continued_by_java(&plan) {
         log::warn!(
-            "{}: another program has gone on here while a snapshot was put in place: its files \
-             count",
+            "Discarding an interrupted snapshot installation in {}: another server, such as \
+             ZooKeeper, has written there since. Using its files",
             snapshots.display()
         );
         discard_staged(&files)?;

@@ -72,8 +72,8 @@ impl Lock {
     /// ZooKeeper takes no lock, so a volume on which it runs must do without one.
     fn unavailable(path: &Path, error: &io::Error) -> Self {
         let warning = format!(
-            "{} cannot be locked ({error}): nothing prevents a second server, or a restore, from \
-             using it at the same time",
+            "Cannot lock {} ({error}): nothing prevents a second server or a restore from using \
+             the directory at the same time",
             path.parent().unwrap_or(path).display()
         );
         Self { warning: Some(warning), ..Self::new(()) }
@@ -113,7 +113,7 @@ pub trait Disk: Send + Sync {
         if size > LONGEST_SMALL_FILE_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("it has {size} bytes, and should have a few"),
+                format!("the file is unexpectedly large ({size} bytes)"),
             ));
         }
         let mut bytes = vec![0; size as usize];
@@ -377,8 +377,8 @@ fn warn_of_directory(directory: &Path, error: &io::Error) {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
         log::warn!(
-            "The file system of {} cannot sync directories ({error}): after a power cut the newest \
-             files may be missing there",
+            "Directory fsync is not supported by the file system of {} ({error}): the newest files \
+             may be lost in a power failure",
             directory.display()
         );
     });
@@ -422,9 +422,9 @@ impl DiskFile for RealFile {
             Err(error) if self.1 == OpenMode::Read && is_unsupported(&error) => {
                 TOLD.call_once(|| {
                     log::warn!(
-                        "The file system cannot sync files that are open for reading ({error}): a \
-                         power cut soon after the start may lose what the last server had not \
-                         synced"
+                        "The file system cannot fsync files opened read-only ({error}): a power \
+                         failure soon after startup may lose data that the previous server process \
+                         had not fsynced"
                     );
                 });
                 Ok(())

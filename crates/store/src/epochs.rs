@@ -168,7 +168,7 @@ impl EpochFiles {
         // the gap again until a leader has filled it (`gap-has-no-vote`).
         if standing != Standing::Gap {
             self.write_judgement(files, &new, logged)
-                .map_err(|error| self.write_failed("The epochs", &error))?;
+                .map_err(|error| self.write_failed("The epoch files", &error))?;
         }
         Ok(Epochs {
             accepted,
@@ -246,13 +246,14 @@ impl EpochFiles {
         if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
             return Err(Damaged {
                 reason: format!(
-                    "The snapshot {zxid} was not finished, and the history behind an older one \
-                     ends with {}.",
+                    "Snapshot {zxid} is incomplete, and an older snapshot with the transaction \
+                     logs only reaches zxid {}.",
                     found.last
                 ),
-                remedy: "Restore the snapshot from a backup, or move it away to go on from the \
-                         older one."
-                    .to_owned(),
+                remedy:
+                    "Restore the snapshot from a backup, or move it away to start from the older \
+                     state."
+                        .to_owned(),
             });
         }
         let epoch = record.accepted.max(self.read(ACCEPTED).ok().flatten().unwrap_or(0));
@@ -264,22 +265,27 @@ impl EpochFiles {
                 .map_or(Zxid::new(epoch as u32, 0), |committed| committed.zxid);
             return Err(Damaged {
                 reason: format!(
-                    "The history ends with {}, and had reached {reached} (by {}).",
+                    "Committed transactions are missing: the data ends at zxid {}, but had reached \
+                     {reached} according to {}.",
                     Zxid(found.last.0.max(0)),
                     self.directory.join(names::EPOCHS).display()
                 ),
-                remedy: "Is the disk of dataLogDir mounted, and its line in the configuration? \
-                         Only if an older copy was put here on purpose: create the file \
-                         `initialize` in dataLogDir (dataDir without one) and start again."
+                remedy: "Check that dataLogDir is configured and its disk is mounted. Only if you \
+                         restored an older copy on purpose: create the file `initialize` in \
+                         dataLogDir (or dataDir, if that is not set) and restart."
                     .to_owned(),
             });
         }
         if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
             return Err(Damaged {
-                reason: format!("The log with {zxid} is gone, and later ones are there."),
-                remedy: "Restore it from a backup. Only to go on without it: create the file \
-                         `initialize` in dataLogDir (dataDir without one) and start again."
-                    .to_owned(),
+                reason: format!(
+                    "The transaction log with zxid {zxid} is missing, but later logs exist."
+                ),
+                remedy:
+                    "Restore it from a backup. Only if you accept losing its transactions: create \
+                     the file `initialize` in dataLogDir (or dataDir, if that is not set) and \
+                     restart."
+                        .to_owned(),
             });
         }
 
@@ -534,13 +540,13 @@ impl EpochFiles {
         let bytes = match self.disk.read(&self.directory.join(name)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(self.damaged(format!("{name} cannot be read: {error}"))),
+            Err(error) => return Err(self.damaged(format!("Cannot read {name}: {error}"))),
         };
         match parse_epoch(&bytes) {
             Some(epoch) => Ok(Some(epoch)),
             // The file was half written at a power cut, and announces nothing.
             None if name == CURRENT_TEMPORARY => Ok(None),
-            None => Err(self.damaged(format!("{name} does not hold an epoch"))),
+            None => Err(self.damaged(format!("Invalid epoch in {name}"))),
         }
     }
 
@@ -588,18 +594,21 @@ impl EpochFiles {
     fn write_failed(&self, what: &str, error: &io::Error) -> Damaged {
         Damaged {
             reason: format!("{what} cannot be written: {error} (in {}).", self.directory.display()),
-            remedy: "Make the directory writable, with free space, and start the server again."
-                .to_owned(),
+            remedy:
+                "Make sure that the directory is writable and has free space, then restart the \
+                 server."
+                    .to_owned(),
         }
     }
 
     fn damaged(&self, reason: String) -> Damaged {
         Damaged {
             reason: format!("{reason} (in {}).", self.directory.display()),
-            remedy: "While the other members serve: move this version-2 directory aside, keep it, \
-                     and start the server again; it will be synchronised. Otherwise put the epoch \
-                     files of a copy back."
-                .to_owned(),
+            remedy:
+                "If the other servers have a quorum: move this version-2 directory aside, keep it, \
+                 and restart the server so that it syncs from the leader. Otherwise restore the \
+                 epoch files from a backup."
+                    .to_owned(),
         }
     }
 }

@@ -154,22 +154,22 @@ impl fmt::Display for Mismatch {
         match self {
             Self::Missing { directory, log, written_to } => write!(
                 f,
-                "The transaction logs are missing: {} lacks {}, which the server has written with \
-                 dataLogDir={}.",
+                "The transaction logs are missing: {} does not contain {}, which the server wrote \
+                 with dataLogDir={}.",
                 directory.display(),
                 names::log_name(*log),
                 written_to.display()
             ),
             Self::Empty { directory, reached } => write!(
                 f,
-                "The transaction logs are missing: {} has none, and the history had reached \
-                 {reached}.",
+                "The transaction logs are missing: {} contains none, but this server had reached \
+                 zxid {reached}.",
                 directory.display()
             ),
             Self::Old { log, restored } => write!(
                 f,
-                "The state of zxid {restored} was restored without this dataLogDir: {} is from \
-                 before the restore, and would undo it.",
+                "Stale transaction log: the restore to zxid {restored} did not include this \
+                 dataLogDir. {} predates the restore and would undo it.",
                 log.display()
             ),
         }
@@ -181,15 +181,15 @@ impl Mismatch {
     pub fn for_start(&self) -> Damaged {
         let remedy = match self {
             Self::Missing { .. } | Self::Empty { .. } => {
-                "Is the disk of dataLogDir mounted, and its line in the configuration? If \
-                 dataLogDir was changed, move the files `log.*` to its version-2. Only if the logs \
-                 are gone for good: create the file `initialize` in dataLogDir (dataDir without \
-                 one) and start again."
+                "Check that dataLogDir is configured and its disk is mounted. If dataLogDir was \
+                 changed, move the `log.*` files to its version-2 directory. Only if the logs are \
+                 permanently lost: create the file `initialize` in dataLogDir (or dataDir, if that \
+                 is not set) and restart."
             }
             Self::Old { .. } => {
                 "Restore again with --config or --log-dir and with --move-aside, or move the \
-                 version-2 in dataLogDir aside. Only if these logs are to be replayed on the \
-                 restored state: create the file `initialize` in dataLogDir and start again."
+                 version-2 directory in dataLogDir aside. Only if you want these logs replayed on \
+                 top of the restored data: create the file `initialize` in dataLogDir and restart."
             }
         };
         Damaged { reason: self.to_string(), remedy: remedy.to_owned() }
@@ -304,7 +304,7 @@ impl LogDirectory {
         let outcome = self.store(logs);
         if let Err(error) = &outcome {
             log::warn!(
-                "{} cannot be written ({error}): a start may not notice if dataLogDir is missing",
+                "Cannot write {} ({error}): the next startup may not detect a missing dataLogDir",
                 self.path().display()
             );
         }

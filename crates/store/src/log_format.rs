@@ -297,7 +297,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
             records_follow: find_record(bytes, 0, data_end)? != Found::None,
         });
     }
-    Ok(LogEnd::Damaged("it does not begin with ZKLG".to_owned()))
+    Ok(LogEnd::Damaged("bad magic number, expected ZKLG".to_owned()))
 }
 
 /// Judges a place where no valid record begins although data follow.
@@ -319,18 +319,13 @@ fn judge(
     };
     let follows = find_record(bytes, offset + 1, data_end)?;
     if follows == Found::Unclear {
-        let reason = format!(
-            "the record at offset {offset} is damaged, and what follows cannot be told from \
-             records"
-        );
+        let reason = format!("corrupt record at offset {offset}; valid records may follow");
         return Ok(LogEnd::Damaged(reason));
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
     if is_whole_with_wrong_length(bytes, offset, whole_to)? {
-        return Ok(LogEnd::Damaged(format!(
-            "the length of the record at offset {offset} is damaged"
-        )));
+        return Ok(LogEnd::Damaged(format!("invalid record length at offset {offset}")));
     }
     if !records_follow {
         if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
@@ -369,13 +364,13 @@ fn judge(
         return Ok(LogEnd::Torn { records_follow });
     }
     let what = match problem {
-        Problem::Length => "the length of the record",
-        Problem::Short => "the length of the record",
-        Problem::Sum(_) => "the record (its checksum does not fit)",
-        Problem::Mark(..) => "the end mark of the record",
+        Problem::Length => "invalid record length",
+        Problem::Short => "invalid record length",
+        Problem::Sum(_) => "record checksum mismatch",
+        Problem::Mark(..) => "invalid end-of-record marker",
     };
     let behind = if records_follow { "; valid records follow" } else { "" };
-    Ok(LogEnd::Damaged(format!("{what} at offset {offset} is damaged{behind}")))
+    Ok(LogEnd::Damaged(format!("{what} at offset {offset}{behind}")))
 }
 
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of

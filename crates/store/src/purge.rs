@@ -158,7 +158,7 @@ impl Store {
     pub fn remove_obsolete(&mut self, obsolete: &Obsolete, path: &Path) -> io::Result<()> {
         if !self.disk.exists(&obsolete.retained)? {
             let retained = obsolete.retained.display();
-            return Err(io::Error::other(format!("the retained snapshot {retained} is gone")));
+            return Err(io::Error::other(format!("the retained snapshot {retained} is missing")));
         }
         self.disk.remove(path)?;
         if obsolete.files.last().is_some_and(|last| last == path) {

@@ -187,10 +187,10 @@ fn load_newest<T, E: fmt::Display>(
         let mut attempt = || -> Result<Loaded<T>, String> {
             let text = |error: io::Error| error.to_string();
             if foreign.contains(&name) {
-                return Err("it belongs to another history than the log".to_owned());
+                return Err("the snapshot does not match the transaction log".to_owned());
             }
             if !looks_complete(place.disk, &path).map_err(text)? {
-                return Err("it is not complete".to_owned());
+                return Err("the snapshot is incomplete".to_owned());
             }
             let reader = SnapshotReader::open(place.disk, &path).map_err(text)?;
             let (state, end) = load(reader).map_err(|error| error.to_string())?;
@@ -239,14 +239,15 @@ fn check_without_snapshot(
                 place.snapshots.display(),
                 notes.join("; ")
             ),
-            "Restore a snapshot from a backup; or, while the other members serve, move the \
-             version-2 directories aside, keep them, and let the server synchronise.",
+            "Restore a snapshot from a backup. Or, if the other servers have a quorum, move the \
+             version-2 directories aside, keep them, and restart the server so that it syncs from \
+             the leader.",
         ));
     }
     if !options.trust_empty_snapshot {
-        let remedy = "If this directory comes from a version before 3.5, whose servers wrote no \
-                      first snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; \
-                      otherwise restore a snapshot from a backup.";
+        let remedy = "If this directory comes from ZooKeeper 3.4 or older, which wrote no initial \
+                      snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; otherwise \
+                      restore a snapshot from a backup.";
         return Err(damaged(
             "No snapshot found, but there are log entries. Something is broken!",
             remedy,
@@ -311,12 +312,13 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     odd_logs.retain(|(zxid, _)| *zxid > history.last);
     if let Some((zxid, name)) = odd_logs.first() {
         let reason = format!(
-            "{name} looks like a log that begins with zxid {zxid}, but the history ends with {}.",
+            "Misnamed transaction log: {name} appears to start at zxid {zxid}, but the other files \
+             end at zxid {}.",
             history.last
         );
         return Err(damaged(
             reason,
-            "Java would read it. Give it its proper name, or move it away.",
+            "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
         )
         .into());
     }

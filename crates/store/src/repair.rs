@@ -46,7 +46,7 @@ pub(crate) fn repair<T>(
     if !history.empty.is_empty() {
         for index in history.empty.iter().rev() {
             let name = &recovered.files[*index].name;
-            history.notes.push(format!("{name} holds no transaction and is removed"));
+            history.notes.push(format!("Removing empty transaction log {name}"));
             disk.remove(&logs.join(name))?;
         }
         // The removal must be durable before the next log is begun. An empty log that a power cut
@@ -88,7 +88,7 @@ fn rewrite_log(
     // There is no space for a copy, so the file is repaired in place. Writing the records again
     // makes their pages dirty for the fsync. They are the same bytes at the same offsets, so a
     // crash in the middle damages none of them.
-    notes.push(format!("no space to write {name} anew; it is repaired in place"));
+    notes.push(format!("Not enough disk space to rewrite {name}; repairing it in place"));
     let to = disk.open(&logs.join(name), OpenMode::ReadWrite)?;
     copy_known_records(file, tail, &*to)?;
     to.set_size(tail.end as u64)?;
@@ -152,7 +152,7 @@ fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Res
     let end = copy_records(file, tail.end, to, || true)?;
     if end < tail.end {
         return Err(io::Error::other(format!(
-            "{} has changed while it was read, at offset {end}",
+            "{} changed while it was being read, at offset {end}",
             file.name
         )));
     }

@@ -84,16 +84,16 @@ pub struct SnapshotFile {
 #[non_exhaustive]
 pub enum FramingError {
     /// The file does not begin with the magic.
-    #[error("it does not begin with ZKSN")]
+    #[error("bad magic number, expected ZKSN")]
     NoMagic,
     /// The last bytes are no valid sections, in any of the possible layouts.
-    #[error("its checksum does not fit, or it is cut short")]
+    #[error("checksum mismatch or truncated file")]
     NoValidEnd,
     /// The file ends within the sections after the body.
-    #[error("it is cut short behind the nodes")]
+    #[error("truncated after the last znode")]
     Truncated,
     /// A seal has the wrong checksum.
-    #[error("its checksum is {stored:#x} and should be {actual:#x}")]
+    #[error("checksum mismatch: stored {stored:#x}, computed {actual:#x}")]
     Checksum {
         /// The checksum in the seal.
         stored: i64,
@@ -101,16 +101,16 @@ pub enum FramingError {
         actual: u32,
     },
     /// A seal lacks its terminator.
-    #[error("a seal does not end with \"/\"")]
+    #[error("missing \"/\" marker after a checksum")]
     UnterminatedSeal,
     /// A digest in text form has a negative length.
-    #[error("its digest has no text")]
+    #[error("the digest value is missing")]
     NoDigestText,
     /// A digest in text form is not a hexadecimal number.
-    #[error("its digest is not a number")]
+    #[error("the digest is not a number")]
     DigestNotANumber,
     /// This many bytes follow the last seal.
-    #[error("{0} bytes follow its last seal")]
+    #[error("{0} unexpected bytes after the final checksum")]
     TrailingBytes(usize),
 }
 

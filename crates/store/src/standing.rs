@@ -220,7 +220,8 @@ fn judge_standing(
         if !found.is_initialized {
             return Verdict { standing: Standing::Gap, reason, last_committed };
         }
-        let reason = format!("{reason} The file `initialize` says that this is all there is.");
+        let reason =
+            format!("{reason} Accepting the data as it is, because the file `initialize` exists.");
         return Verdict { standing: Standing::New, reason, last_committed: None };
     }
 
@@ -237,8 +238,10 @@ fn judge_standing(
     // A member promises an epoch before it logs a transaction of it, so these logs were copied
     // here.
     if epoch_of_last > promised {
-        let reason =
-            format!("The history is of epoch {epoch_of_last:x}, which was never promised here.");
+        let reason = format!(
+            "The data appears to be copied from another server: its epoch {epoch_of_last:x} is \
+             higher than this server's accepted epoch."
+        );
         return Verdict { standing: Standing::New, reason, last_committed };
     }
 
@@ -265,22 +268,22 @@ fn why_foreign(accepted: i64, record: Option<&Record>, found: &StartFindings) ->
         && before != now
     {
         return Some(format!(
-            "The files were written by server {before}, and this is server {now}."
+            "The data files were written by server {before}, but this is server {now}."
         ));
     }
     if let Some(committed) = record.last_committed
         && found.mark_at_last_committed.differs(committed.mark)
     {
         return Some(format!(
-            "The log has another transaction {} than this server has committed.",
+            "Transaction {} in the log differs from the one that this server committed.",
             committed.zxid
         ));
     }
     let promised = record.accepted;
     (accepted < promised).then(|| {
         format!(
-            "acceptedEpoch is {accepted}, and {promised} has been promised: the files are older \
-             ones."
+            "The data files are an older copy: acceptedEpoch is {accepted}, but this server had \
+             already accepted epoch {promised}."
         )
     })
 }
@@ -295,26 +298,26 @@ fn why_incomplete(
         && committed.zxid > found.last
     {
         return Some(format!(
-            "The history ends with {}, and had reached {}.",
+            "Committed transactions are missing: the data ends at zxid {}, but had reached {}.",
             Zxid(found.last.0.max(0)),
             committed.zxid
         ));
     }
     if let Some(zxid) = found.missing_log {
-        return Some(format!("The transaction logs are missing, from that with {zxid} on."));
+        return Some(format!("The transaction logs are missing from zxid {zxid} onwards."));
     }
     if let Some(zxid) = found.missing {
-        return Some(format!("The log with {zxid} is gone."));
+        return Some(format!("The transaction log with zxid {zxid} is missing."));
     }
     if let Some(zxid) = found.unfinished {
         return Some(format!(
-            "The history ends with {}, and the snapshot {zxid} was not finished.",
+            "The data ends at zxid {}, and the newer snapshot {zxid} is incomplete.",
             found.last
         ));
     }
     if found.is_empty && epoch >= 1 {
         return Some(format!(
-            "There is neither a log nor a snapshot, and epoch {epoch} had begun."
+            "Found no transaction log or snapshot, although this server had reached epoch {epoch}."
         ));
     }
     (found.last.0 < 0).then(|| "There is no database, and db.autocreate is false.".to_owned())

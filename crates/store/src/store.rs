@@ -638,8 +638,8 @@ fn make_directories(
         if !disk.exists(&directory).map_err(io_error)? {
             if !options.autocreate_directories {
                 return Err(OpenError::Directory(format!(
-                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: make \
-                     it by hand",
+                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: \
+                     create it manually",
                     directory.display()
                 )));
             }
@@ -675,7 +675,7 @@ fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenErr
             disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
         Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
     };
-    let advice = "dataDir or dataLogDir is probably not what it was";
+    let advice = "check whether dataDir and dataLogDir were changed or swapped";
     if has(&logs, "snapshot.")? {
         return Err(OpenError::Misplaced(format!(
             "Log directory has snapshot files: {}; {advice}",

@@ -91,7 +91,7 @@ impl Store {
         let zxid = to.zxid;
         let refuse = |why: &str| {
             Err(OpenError::Damaged(Damaged {
-                reason: format!("cannot cut the log at {zxid}: {why}"),
+                reason: format!("Cannot truncate the transaction log to zxid {zxid}: {why}."),
                 remedy: "The server needs a snapshot from its leader.".to_owned(),
             }))
         };
@@ -111,7 +111,7 @@ impl Store {
         // verification stops at the first one.
         let is_intact = |name: &str| snapshot::verify(&self.disk, &directory.join(name)).is_ok();
         let Some((base_zxid, base)) = earlier.into_iter().rfind(|(_, name)| is_intact(name)) else {
-            return refuse("there is no snapshot at or below it");
+            return refuse("there is no snapshot at or before that zxid");
         };
 
         let log_error = |error| OpenError::Io(self.directories.logs(), error);
@@ -123,9 +123,9 @@ impl Store {
         };
         // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
         match &last_record {
-            None if base_zxid != zxid => refuse("it is not there"),
+            None if base_zxid != zxid => refuse("the log does not contain that zxid"),
             Some(ours) if ours.mark.differs(to.mark) => {
-                refuse("the leader has another transaction there")
+                refuse("the leader has a different transaction with that zxid")
             }
             _ => Ok(Truncation { base, later_snapshots, later_logs, last_record }),
         }

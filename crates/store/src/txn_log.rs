@@ -356,11 +356,16 @@ impl TxnLog {
                 .remove(&path)
                 .and_then(|()| self.disk.sync_directory(&self.directory))
             {
-                Err(remove) if remove.kind() != io::ErrorKind::NotFound => {
-                    Err(self.fail(format!("{}: {error}, then {remove}", path.display())))
-                }
+                Err(remove) if remove.kind() != io::ErrorKind::NotFound => Err(self.fail(format!(
+                    "cannot create the transaction log {}: {error}; removing it also failed: \
+                     {remove}",
+                    path.display()
+                ))),
                 _ if is_no_space(&error) => Err(AppendError::NoSpace),
-                _ => Err(self.fail(format!("cannot make the log {}: {error}", path.display()))),
+                _ => Err(self.fail(format!(
+                    "cannot create the transaction log {}: {error}",
+                    path.display()
+                ))),
             },
         }
     }
@@ -430,7 +435,8 @@ impl TxnLog {
                     Ok(()) => Err(AppendError::NoSpace),
                     Err(cut) => {
                         let reason = format!(
-                            "{}: {error}, and cannot be cut back: {cut}",
+                            "cannot write to the transaction log {}: {error}; truncating the \
+                             partial write also failed: {cut}",
                             current.path.display()
                         );
                         Err(self.fail(reason))
@@ -438,7 +444,10 @@ impl TxnLog {
                 }
             }
             Err(error) => {
-                let reason = format!("cannot write to the log {}: {error}", current.path.display());
+                let reason = format!(
+                    "cannot write to the transaction log {}: {error}",
+                    current.path.display()
+                );
                 Err(self.fail(reason))
             }
         }
@@ -597,7 +606,9 @@ impl TxnLog {
             if let Err(error) =
                 write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes())
             {
-                log::warn!("could not note that the log was closed in good order: {error}");
+                log::warn!(
+                    "Cannot write the clean shutdown marker for the transaction log: {error}"
+                );
             }
         }
         Ok(())
@@ -636,7 +647,7 @@ impl TxnLog {
 }
 
 fn sync_failure(path: &Path, error: &io::Error) -> String {
-    format!("cannot bring the log {} to the disk: {error}", path.display())
+    format!("cannot fsync the transaction log {}: {error}", path.display())
 }
 
 fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {

@@ -212,7 +212,7 @@ fn a_directory_without_the_record_opens_and_gets_one() {
 
     let unmounted = disk.fork();
     move_files(&unmounted, LOGS, "", "/away");
-    assert_refused(last(&unmounted, &usual()), &["had reached 0xa", "mounted"]);
+    assert_refused(last(&unmounted, &usual()), &["had reached zxid 0xa", "mounted"]);
     assert!(LogDirectory::new(&shared(&unmounted), &usual()).check().unwrap().is_some());
 
     assert_eq!(start(&disk, &usual()).unwrap().found().last, Zxid(10));

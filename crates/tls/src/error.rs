@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 /// The remedy for a key of another kind.
-pub(crate) const KEYS: &str = "use RSA from 2048 bits, P-256, P-384, P-521 or Ed25519";
+pub(crate) const KEYS: &str = "use RSA with at least 2048 bits, P-256, P-384, P-521 or Ed25519";
 
 /// An option that cannot be honoured, on one line: option, file, cause, remedy. No secret is in it.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -67,41 +67,37 @@ impl fmt::Display for OptionError {
         }
         write!(f, ": ")?;
         match &self.cause {
-            Cause::Missing => write!(f, "the option is not set, and TLS needs it here"),
-            Cause::Value(expected) => write!(f, "the value is not valid; use {expected}"),
+            Cause::Missing => write!(f, "the option is not set, but is required for TLS"),
+            Cause::Value(expected) => write!(f, "invalid value; use {expected}"),
             Cause::Unsupported(remedy) => f.write_str(remedy),
             Cause::OtherSuites { own, other, example } => {
                 write!(
                     f,
-                    "all suites are for keys of {other}, and the key store has one of {own}; add \
-                     {example}"
+                    "all enabled cipher suites require an {other} key, but the key store has an \
+                     {own} key; add {example}"
                 )
             }
             Cause::File(std::io::ErrorKind::NotFound) => {
                 write!(f, "there is no such file; correct the path")
             }
             Cause::File(std::io::ErrorKind::PermissionDenied) => {
-                write!(f, "this user may not read the file; change its owner or mode")
+                write!(f, "permission denied; change the file's owner or mode")
             }
             Cause::File(kind) => write!(f, "the file cannot be read: {kind}"),
             Cause::Store(error) => write!(f, "{error}"),
             Cause::NoKey => write!(
                 f,
-                "the store has no private key with a certificate; put both into it, or name the \
-                 certificate's PEM file with keyStore.location and the key's with \
-                 keyStore.keyLocation"
+                "the key store has no private key with a certificate; add both, or set \
+                 keyStore.location to the certificate's PEM file and keyStore.keyLocation to the \
+                 key's"
             ),
             Cause::NobodyTrusted => write!(
                 f,
-                "the store has no trusted certificate; add one with keytool -importcert (openssl \
-                 pkcs12 -nokeys does not mark them as trusted)"
+                "the trust store has no trusted certificate; add one with keytool -importcert \
+                 (openssl pkcs12 -nokeys does not mark certificates as trusted)"
             ),
             Cause::OtherKeys(name) => {
-                write!(
-                    f,
-                    "the trusted certificates have keys of kinds that are not supported ({name}); \
-                     {KEYS}"
-                )
+                write!(f, "all trusted certificates have unsupported key types ({name}); {KEYS}")
             }
             Cause::Expired(end) => write!(f, "the certificate expired on {}; renew it", Date(*end)),
             Cause::NotYetValid(start) => write!(
@@ -112,8 +108,8 @@ impl fmt::Display for OptionError {
             Cause::RevocationList(text) => f.write_str(text),
             Cause::OtherKey => write!(
                 f,
-                "the private key does not belong to the first certificate; put the key's own \
-                 certificate first"
+                "the private key does not match the first certificate; put the leaf certificate \
+                 first"
             ),
             Cause::Refused(text) => {
                 write!(f, "the key or certificate is not supported ({text}); {KEYS}")

@@ -138,7 +138,9 @@ impl StoreFile {
         }
         if contents.has_needless_password {
             remarks.push(
-                self.remark("the private key is not encrypted, and its password is not used"),
+                self.remark(
+                    "the private key is not encrypted, so the configured password is ignored",
+                ),
             );
         }
         contents.keys.retain(|entry| !entry.chain.is_empty());

@@ -157,7 +157,7 @@ impl Texts<'_> {
                 "TLSv1.3" => versions.push(&rustls::version::TLS13),
                 "TLSv1.2" => versions.push(&rustls::version::TLS12),
                 _ => remarks
-                    .push(format!("{}{name}: {word} is not supported and left out", self.prefix)),
+                    .push(format!("{}{name}: ignoring unsupported protocol {word}", self.prefix)),
             }
         }
         if versions.is_empty() {
@@ -178,7 +178,7 @@ impl Texts<'_> {
             match suites::by_name(&word) {
                 Some(suite) => found.push(suite),
                 None => remarks.push(format!(
-                    "{}ciphersuites: {word} is not supported and left out",
+                    "{}ciphersuites: ignoring unsupported cipher suite {word}",
                     self.prefix
                 )),
             }
@@ -188,7 +188,7 @@ impl Texts<'_> {
         }) {
             return Ok(found);
         }
-        let remedy = "none of these suites is supported with the enabled protocols; add \
+        let remedy = "none of these cipher suites is supported with the enabled protocols; add \
                       TLS_AES_256_GCM_SHA384 for TLSv1.3 or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 \
                       for TLSv1.2";
         Err(self.error("ciphersuites", Cause::Unsupported(remedy)))
@@ -211,22 +211,18 @@ impl Options {
         for (name, remedy) in [
             (
                 "crl",
-                "revocation lists are not fetched from the addresses in certificates; remove the \
-                 option, and name a file with revocationList.location",
+                "fetching CRLs from distribution points is not supported; remove the option, and \
+                 set revocationList.location to a CRL file",
             ),
-            (
-                "ocsp",
-                "OCSP is not supported; remove the option, and issue certificates with a short \
-                 life",
-            ),
+            ("ocsp", "OCSP is not supported; remove the option, and use short-lived certificates"),
         ] {
             if texts.is_true(name, false)? {
                 return Err(texts.error(name, Cause::Unsupported(remedy)));
             }
         }
         if texts.get("context.supplier.class").is_some() {
-            let remedy = "Java classes cannot be loaded; remove the option, and name the stores \
-                          with keyStore.location and trustStore.location";
+            let remedy = "Java classes cannot be loaded; remove the option, and set \
+                          keyStore.location and trustStore.location";
             return Err(texts.error("context.supplier.class", Cause::Unsupported(remedy)));
         }
         if texts.get("keyStore.keyLocation").is_some() && texts.get("keyStore.location").is_none() {
@@ -235,7 +231,8 @@ impl Options {
         let mut remarks = Vec::new();
         if texts.is_true("allowReverseDnsLookup", false)? {
             remarks.push(format!(
-                "{}allowReverseDnsLookup has no effect: reverse DNS proves no host name",
+                "{}allowReverseDnsLookup has no effect: hostname verification does not trust \
+                 reverse DNS",
                 texts.prefix
             ));
         }

@@ -45,7 +45,7 @@ impl Keys {
                 Ok(key) => entries.push(Entry { alias: entry.alias, chain: entry.chain, key }),
                 Err(cause) => {
                     let error = store.error(cause);
-                    remarks.push(format!("{error}. The key {:?} is left out", entry.alias));
+                    remarks.push(format!("{error}. Skipping key {:?}", entry.alias));
                     first_error.get_or_insert(error);
                 }
             }
@@ -104,20 +104,20 @@ impl Keys {
             let (first, chosen) = (&self.entries[0], &self.entries[index]);
             if index > 0 {
                 let reason = if first.suits(purpose) {
-                    "that is not valid today"
+                    "is expired or not yet valid"
                 } else {
-                    "for another purpose"
+                    "has the wrong key usage"
                 };
                 texts.push(format!(
-                    "the key {:?} is used, since {:?} has a certificate {reason}",
+                    "using key {:?}, because the certificate of key {:?} {reason}",
                     chosen.alias, first.alias
                 ));
             }
             if !chosen.suits(purpose) {
                 texts.push(format!(
-                    "the certificate of {:?} is for another purpose, and the other side may \
-                     refuse it; issue it again with extendedKeyUsage={} and \
-                     keyUsage=digitalSignature, or without these extensions",
+                    "certificate {:?} has the wrong key usage, so peers may reject it; reissue it \
+                     with extendedKeyUsage={} and keyUsage=digitalSignature, or without these \
+                     extensions",
                     chosen.chain[0].subject(),
                     purpose.0
                 ));
@@ -155,7 +155,8 @@ impl Entry {
         let is_short = matches!(key.kind(), KeyKind::Rsa | KeyKind::RsaPss) && key.bits() < 2048;
         let short = is_short.then(|| {
             format!(
-                "the RSA key has only {} bits, which many peers refuse; make one with 2048 or more",
+                "the RSA key has only {} bits, which many peers reject; generate one with at least \
+                 2048",
                 key.bits()
             )
         });
@@ -165,8 +166,8 @@ impl Entry {
         short.into_iter().chain(unchecked.map(|one| {
             let (subject, name) = (one.subject(), algorithm_name(one.signature_algorithm()));
             format!(
-                "the certificate of {subject:?} is signed with {name}, which Oxkeeper's servers \
-                 and tools refuse; issue it again with SHA-256"
+                "certificate {subject:?} is signed with {name}, which Oxkeeper servers and tools \
+                 reject; reissue it with SHA-256"
             )
         }))
     }
@@ -193,12 +194,12 @@ fn check_suites(options: &Options, key: &OwnKey) -> Result<(), OptionError> {
         return Ok(());
     }
     if key.public().kind() == KeyKind::RsaPss {
-        let remedy = "a key of the type RSA-PSS needs TLSv1.3; enable it, or use another key";
+        let remedy = "an RSA-PSS key needs TLSv1.3; enable it, or use another key";
         return Err(options.error("enabledProtocols", Cause::Unsupported(remedy)));
     }
     let (own, other, example) = match key.algorithm() {
         SignatureAlgorithm::RSA => ("RSA", "ECDSA", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"),
-        _ => ("an elliptic curve", "RSA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
+        _ => ("EC", "RSA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),
     };
     Err(options.error("ciphersuites", Cause::OtherSuites { own, other, example }))
 }

@@ -11,20 +11,20 @@ use std::sync::Arc;
 pub(crate) enum Refusal {
     /// `extendedKeyUsage` has other purposes; the text is the missing one.
     #[error(
-        "the peer's certificate is for another purpose; issue it again with extendedKeyUsage={0}, \
-         or without this extension"
+        "the peer's certificate has the wrong extended key usage; reissue it with \
+         extendedKeyUsage={0}, or without this extension"
     )]
     Purpose(&'static str),
     /// `keyUsage` without `digitalSignature`.
     #[error(
-        "the key of the peer's certificate may not sign, which TLS needs; issue it again with \
-         keyUsage=digitalSignature"
+        "the key usage of the peer's certificate does not permit signing, which TLS requires; \
+         reissue it with keyUsage=digitalSignature"
     )]
     NoSignatures,
     /// An issuer that is no authority.
     #[error(
-        "the peer's certificate has an issuer that may not sign certificates; it needs \
-         basicConstraints=CA:TRUE, and keyCertSign if it has the extension keyUsage"
+        "an issuer of the peer's certificate is not a valid CA; it needs basicConstraints=CA:TRUE, \
+         and keyCertSign if it has a keyUsage extension"
     )]
     NoAuthority,
     #[error(
@@ -34,30 +34,31 @@ pub(crate) enum Refusal {
     Key { subject: String, algorithm: String },
     #[error(
         "the peer's certificate {subject:?} is signed with {algorithm}, which is not supported; \
-         issue it again with SHA-256"
+         reissue it with SHA-256"
     )]
     Algorithm { subject: String, algorithm: String },
     #[error(
-        "the trust store has no authority that has signed the peer's certificate {0:?}: one has \
-         the issuer's name, but the signature does not fit its key"
+        "the peer's certificate {0:?} is not signed by a CA in the trust store: a CA has the \
+         issuer's name, but its key does not verify the signature"
     )]
     Signature(String),
     /// Another rule of RFC 5280, in the library's words.
     #[error(
-        "the peer's chain breaks a rule of X.509 at {0:?} ({1}); check the extensions of this \
-         certificate and of its issuers"
+        "X.509 path validation of the peer's chain failed at {0:?} ({1}); check the extensions of \
+         this certificate and of its issuers"
     )]
     Rule(String, &'static str),
     /// Revocation lists are in use, and none is by this issuer.
     #[error(
-        "no revocation list is signed by {0:?}, the issuer of the peer's certificate; add one, \
-         even if it is empty, to the file of revocationList.location"
+        "no CRL is signed by {0:?}, the issuer of the peer's certificate; add one, even an empty \
+         one, to the revocationList.location file"
     )]
     NoRevocationList(String),
     /// This issuer has CRLs, but they do not cover the peer's certificate.
     #[error(
         "the peer's certificate is outside the scope (issuingDistributionPoint) of the CRLs of \
-         {0:?}; add the CRL that the certificate names to the file of revocationList.location"
+         {0:?}; add the CRL from the certificate's distribution point to the \
+         revocationList.location file"
     )]
     OutsideCrlScope(String),
     #[error("the peer has sent more than {0} certificates; shorten its chain")]

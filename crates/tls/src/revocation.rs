@@ -18,12 +18,12 @@ use std::sync::{Arc, OnceLock};
 
 const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 
-const NO_LIST: &str = "the file has no revocation list, or a damaged one; write one list in DER \
-                       form, or any number in PEM form (openssl ca -gencrl)";
-const UNKNOWN_MEANING: &str = "a revocation list has a critical extension that is not supported, \
-                               as delta lists have; use the complete list";
-const OTHER_SIGNER: &str = "a revocation list is not signed by the trusted authority whose name it \
-                            has; get the list again, or add its issuer to the trust store";
+const NO_LIST: &str = "the file contains no CRL, or a corrupt one; provide one CRL in DER format, \
+                       or any number in PEM format (openssl ca -gencrl)";
+const UNKNOWN_MEANING: &str =
+    "a CRL has an unsupported critical extension, as delta CRLs do; use a complete CRL";
+const OTHER_SIGNER: &str = "a CRL is not signed by the trusted CA that it names as its issuer; \
+                            download the CRL again, or add its issuer to the trust store";
 
 pub(crate) struct Revocations {
     file: PathBuf,

@@ -118,7 +118,8 @@ struct Chosen {
 impl Signer for Chosen {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let signature = self.key.sign(self.method, message);
-        signature.ok_or_else(|| Error::General(format!("our key cannot sign with {self:?}")))
+        signature
+            .ok_or_else(|| Error::General(format!("the private key cannot sign with {self:?}")))
     }
 
     fn scheme(&self) -> Scheme {

@@ -79,24 +79,24 @@ impl fmt::Display for SessionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
         match self {
-            Self::NotTls => f.write_str("the peer speaks no TLS, and this port takes nothing else"),
+            Self::NotTls => f.write_str("the peer sent plaintext, but this port requires TLS"),
             Self::Protocol(NoCertificatesPresented) => f.write_str(
-                "the peer has shown no certificate; give it a key store, or set clientAuth=want",
+                "the peer presented no certificate; configure a key store on the peer, or set \
+                 clientAuth=want",
             ),
-            Self::Protocol(InvalidCertificate(CertificateError::UnknownIssuer)) => f.write_str(
-                "the trust store has no authority that has signed the peer's certificate",
-            ),
+            Self::Protocol(InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                f.write_str("the peer's certificate is not signed by a CA in the trust store")
+            }
             Self::Protocol(InvalidCertificate(CertificateError::Revoked)) => f.write_str(
-                "the peer's certificate, or one of its issuers', has been revoked; give it a new \
-                 key and certificate",
+                "a certificate in the peer's chain has been revoked; give the peer a new key and \
+                 certificate",
             ),
             Self::Protocol(InvalidCertificate(CertificateError::ExpiredContext {
                 not_after,
                 ..
             })) => write!(
                 f,
-                "the peer's certificate, or one of its issuers', is not valid today: it ended on \
-                 {}; renew it or check the clock",
+                "a certificate in the peer's chain expired on {}; renew it or check the clock",
                 Date(not_after.as_secs().cast_signed())
             ),
             Self::Protocol(InvalidCertificate(CertificateError::NotValidYetContext {
@@ -104,8 +104,7 @@ impl fmt::Display for SessionError {
                 ..
             })) => write!(
                 f,
-                "the peer's certificate, or one of its issuers', is not valid today: it begins on \
-                 {}; check the clocks",
+                "a certificate in the peer's chain is not valid before {}; check the clocks",
                 Date(not_before.as_secs().cast_signed())
             ),
             Self::Protocol(InvalidCertificate(CertificateError::Other(error))) => {
@@ -115,15 +114,17 @@ impl fmt::Display for SessionError {
             Self::OtherHost { subject, wanted } => {
                 write!(
                     f,
-                    "the certificate of {subject:?} names none of the hosts {wanted:?}; add one \
-                     to its subjectAltName"
+                    "hostname verification failed: certificate {subject:?} matches none of the \
+                     hosts {wanted:?}; add one to its subjectAltName"
                 )
             }
             Self::Dates { subject } => write!(
                 f,
-                "the certificate of {subject:?} is not valid today; renew it or check the clock"
+                "certificate {subject:?} is expired or not yet valid; renew it or check the clock"
             ),
-            Self::TooLong => f.write_str("the peer has sent a handshake message in too many parts"),
+            Self::TooLong => {
+                f.write_str("the peer sent a TLS handshake message in too many fragments")
+            }
         }
     }
 }
@@ -551,9 +552,7 @@ fn advance<C: Connection>(
                 is_blocked = true
             }
             Ok(_) => {
-                return Err(rustls::Error::General(
-                    "early data, which is never offered".to_owned(),
-                ));
+                return Err(rustls::Error::General("unexpected TLS early data".to_owned()));
             }
             Err(error) => {
                 // The alert that tells the peer why. The input must not be looked at again.

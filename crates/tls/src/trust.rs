@@ -86,8 +86,8 @@ impl Anchors {
             if !anchors.add(&certificate) {
                 let name = algorithm_name(certificate.key_algorithm());
                 anchors.remarks.push(store.remark(&format!(
-                    "the key of {:?} is of {name}, which is not supported in this size or form, \
-                     so nobody is trusted by it; {KEYS}",
+                    "ignoring trusted certificate {:?}: unsupported key type or size ({name}); \
+                     {KEYS}",
                     certificate.subject()
                 )));
                 cause = Cause::OtherKeys(name);

@@ -75,7 +75,7 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
         let own = with_first_certificate(&chain(name), |bytes| *bytes.last_mut().unwrap() ^= 1);
         for result in meet(own.path(), name) {
             assert!(
-                result.as_ref().is_err_and(|error| error.contains("signature does not fit")),
+                result.as_ref().is_err_and(|error| error.contains("does not verify the signature")),
                 "{name}: {result:?}"
             );
         }
@@ -84,8 +84,7 @@ fn a_certificate_with_a_wrong_signature_is_refused() {
 
 #[test]
 fn what_is_not_supported_is_named_with_a_remedy() {
-    let expected =
-        "the trusted certificates have keys of kinds that are not supported (Ed448); use";
+    let expected = "all trusted certificates have unsupported key types (Ed448); use";
     for result in meet("ed448", "ed448") {
         assert!(result.as_ref().is_err_and(|error| error.contains(expected)), "{result:?}");
     }
@@ -105,8 +104,7 @@ fn what_is_not_supported_is_named_with_a_remedy() {
     let remarks = context(Family::Client, Side::Server, &values).remarks();
     assert!(
         remarks.len() == 1
-            && remarks[0]
-                .contains("the key of \"CN=CA ed448\" is of Ed448, which is not supported"),
+            && remarks[0].contains("\"CN=CA ed448\": unsupported key type or size (Ed448)"),
         "{remarks:?}"
     );
 }
@@ -137,10 +135,10 @@ fn keys_on_the_curve_p521_sign_handshakes() {
 #[test]
 fn certificates_are_taken_for_what_they_are_made_for() {
     let (purpose, signature) = (
-        Some("for another purpose; issue it again with extendedKeyUsage="),
-        Some("may not sign, which TLS needs"),
+        Some("wrong extended key usage; reissue it with extendedKeyUsage="),
+        Some("does not permit signing"),
     );
-    let issuer = Some("has an issuer that may not sign");
+    let issuer = Some("is not a valid CA");
     for (name, of_client, of_server) in [
         ("use-any", None, None),
         ("use-client", None, purpose),
@@ -168,8 +166,7 @@ fn certificates_are_taken_for_what_they_are_made_for() {
     let values = [("ssl.keyStore.location", "chains/use-client.pem"), ("ssl.clientAuth", "none")];
     let remarks = context(Family::Client, Side::Server, &values).remarks();
     assert!(
-        remarks.len() == 1
-            && remarks[0].contains("issue it again with extendedKeyUsage=serverAuth"),
+        remarks.len() == 1 && remarks[0].contains("reissue it with extendedKeyUsage=serverAuth"),
         "{remarks:?}"
     );
 }
@@ -182,13 +179,15 @@ fn the_best_key_of_a_store_is_shown() {
             "entries.p12",
             "CN=second",
             "CN=second",
-            "the key \"second\" is used, since \"first\" has a certificate that is not valid today",
+            "using key \"second\", because the certificate of key \"first\" is expired or not yet \
+             valid",
         ),
         (
             "purposes.p12",
             "CN=server",
             "CN=client",
-            "the key \"server\" is used, since \"client\" has a certificate for another purpose",
+            "using key \"server\", because the certificate of key \"client\" has the wrong key \
+             usage",
         ),
     ] {
         let trust = common::as_trust_store(store, "changeit");

@@ -25,7 +25,7 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
         (&[key, ("ssl.clientAuth", "want")], "ssl.trustStore.location: the option is not set"),
         (
             &[key, trust, ("ssl.crl", "true")],
-            "ssl.crl: revocation lists are not fetched from the addresses in certificates; remove",
+            "ssl.crl: fetching CRLs from distribution points is not supported; remove",
         ),
         (&[key, trust, ("ssl.ocsp", "TRUE")], "ssl.ocsp: OCSP is not supported; remove the option"),
         (
@@ -34,16 +34,16 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
         ),
         (
             &[key, trust, ("ssl.keyStore.type", "x")],
-            "ssl.keyStore.type: the value is not valid; use JKS, PKCS12 or PEM",
+            "ssl.keyStore.type: invalid value; use JKS, PKCS12 or PEM",
         ),
         (
             &[key, trust, ("ssl.clientAuth", "maybe")],
-            "ssl.clientAuth: the value is not valid; use none, want or need",
+            "ssl.clientAuth: invalid value; use none, want or need",
         ),
-        (&[key, trust, ("ssl.crl", "yes")], "ssl.crl: the value is not valid; use true or false"),
+        (&[key, trust, ("ssl.crl", "yes")], "ssl.crl: invalid value; use true or false"),
         (
             &[key, trust, ("ssl.hostnameVerification", "on")],
-            "ssl.hostnameVerification: the value is not valid; use true or false",
+            "ssl.hostnameVerification: invalid value; use true or false",
         ),
         (
             &[
@@ -52,15 +52,15 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 ("ssl.hostnameVerification", " false "),
                 ("ssl.clientHostnameVerification", "1"),
             ],
-            "ssl.clientHostnameVerification: the value is not valid; use true or false",
+            "ssl.clientHostnameVerification: invalid value; use true or false",
         ),
         (
             &[key, trust, ("ssl.enabledProtocols", "TLSv1.1")],
-            "ssl.enabledProtocols: the value is not valid; use TLSv1.3 or TLSv1.2",
+            "ssl.enabledProtocols: invalid value; use TLSv1.3 or TLSv1.2",
         ),
         (
             &[key, trust, ("ssl.ciphersuites", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256")],
-            "ssl.ciphersuites: none of these suites is supported",
+            "ssl.ciphersuites: none of these cipher suites is supported",
         ),
         (
             &[
@@ -69,7 +69,7 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 ("ssl.protocol", "TLSv1.3"),
                 ("ssl.ciphersuites", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
             ],
-            "ssl.ciphersuites: none of these suites is supported with the enabled protocols",
+            "ssl.ciphersuites: none of these cipher suites is supported with the enabled protocols",
         ),
         (
             &[
@@ -79,8 +79,8 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 ("ssl.protocol", "TLSv1.2"),
                 ("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"),
             ],
-            "ssl.ciphersuites: all suites are for keys of ECDSA, and the key store has one of \
-             RSA; add TLS_ECDHE_RSA_WITH",
+            "ssl.ciphersuites: all enabled cipher suites require an ECDSA key, but the key store \
+             has an RSA key; add TLS_ECDHE_RSA_WITH",
         ),
         (
             // A suite for TLS 1.3 does not help if only TLS 1.2 is enabled.
@@ -93,8 +93,8 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                     "TLS_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
                 ),
             ],
-            "ssl.ciphersuites: all suites are for keys of RSA, and the key store has one of an \
-             elliptic curve; add TLS_ECDHE_ECDSA_WITH",
+            "ssl.ciphersuites: all enabled cipher suites require an RSA key, but the key store has \
+             an EC key; add TLS_ECDHE_ECDSA_WITH",
         ),
         (
             &[("ssl.keyStore.location", "nowhere.p12"), trust],
@@ -110,11 +110,11 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 ("ssl.keyStore.password", "hunter2"),
                 trust,
             ],
-            "keytool17.p12: the password does not open",
+            "keytool17.p12: wrong password for this",
         ),
         (
             &[("ssl.keyStore.location", "ca.pem"), trust],
-            "ca.pem: the store has no private key with a certificate",
+            "ca.pem: the key store has no private key with a certificate",
         ),
         (
             &[
@@ -122,7 +122,7 @@ fn an_option_that_cannot_be_honoured_says_what_to_do() {
                 ("ssl.trustStore.location", "openssl-nokeys.p12"),
                 ("ssl.trustStore.password", "changeit"),
             ],
-            "openssl-nokeys.p12: the store has no trusted certificate",
+            "openssl-nokeys.p12: the trust store has no trusted certificate",
         ),
     ] {
         let error = open(values, Side::Server).err().unwrap_or_else(|| panic!("{expected}"));
@@ -156,7 +156,7 @@ fn certificates_and_keys_are_checked_at_the_start() {
         open(&[key[0], key[1], ("ssl.clientAuth", "none")], Side::Server)
     };
     let error = with(mixed.to_str().unwrap()).err().unwrap();
-    assert!(error.contains("the private key does not belong to the first certificate"), "{error}");
+    assert!(error.contains("the private key does not match the first certificate"), "{error}");
     for (store, expected) in
         [("expired.p12", "expired on 20"), ("future.p12", "is not valid before 2")]
     {
@@ -186,7 +186,7 @@ fn a_certificate_and_its_key_may_be_two_files() {
         assert_eq!(server.remarks(), [""; 0]);
     }
     for (certificate, key, expected) in [
-        ("server.crt", "client.key", "the private key does not belong to the first certificate"),
+        ("server.crt", "client.key", "the private key does not match the first certificate"),
         ("server.crt", "ca.pem", "ssl.keyStore.keyLocation="),
         ("server.crt", "nowhere.key", "nowhere.key: there is no such file"),
         ("server.key", "server.key", "no private key with a certificate"),
@@ -211,9 +211,9 @@ fn what_is_left_out_is_reported() {
     let context = open(&values, Side::Server).unwrap();
     let remarks = context.remarks().join("\n");
     for word in [
-        "TLS_RSA_WITH_AES_128_CBC_SHA is not supported",
-        "TLSv1.1 is not supported",
-        "reverse DNS proves no host name",
+        "unsupported cipher suite TLS_RSA_WITH_AES_128_CBC_SHA",
+        "unsupported protocol TLSv1.1",
+        "does not trust reverse DNS",
         "server.pem: the private key is not encrypted",
     ] {
         assert!(remarks.contains(word), "{remarks}");

@@ -17,7 +17,7 @@ fn lists_decide_on_clients_and_on_servers() {
     let namesake = Issued::authority("middle", None);
     let (empty, chain) = (root.revoke(&[]), below.store() + &middle.pem());
     let outdated = |revoked: &[&Issued]| root.list(revoked, 2021).pem().unwrap();
-    let (revoked, unknown) = (Some("has been revoked"), Some("no revocation list is signed by"));
+    let (revoked, unknown) = (Some("has been revoked"), Some("no CRL is signed by"));
     let files = Files::new();
     files.write("key", &own.store());
     files.write("root", &root.pem());
@@ -78,7 +78,7 @@ fn a_file_is_read_whole_or_refused() {
         let both = files.open(Side::Both, &LISTS);
         assert!(meet(&both, &both).unwrap_err().contains("has been revoked"));
     }
-    let damaged = "the file has no revocation list, or a damaged one";
+    let damaged = "the file contains no CRL, or a corrupt one";
     for (content, expected) in [
         (Vec::new(), damaged),
         (root.pem().into(), damaged),
@@ -86,7 +86,7 @@ fn a_file_is_read_whole_or_refused() {
         ([&der[..], &der].concat(), damaged),
         (format!("{other}{}", &list[..100]).into(), damaged),
         (list.encode_utf16().flat_map(u16::to_le_bytes).collect(), damaged),
-        (Issued::authority("root", None).revoke(&[]).into(), "not signed by the trusted authority"),
+        (Issued::authority("root", None).revoke(&[]).into(), "not signed by the trusted CA"),
     ] {
         files.write("lists", &content);
         let error = Context::open(files.options(&LISTS).unwrap(), Side::Both).err().unwrap();

@@ -91,11 +91,11 @@ fn a_client_shows_the_certificate_that_is_asked_for() {
     let stranger =
         [("ssl.keyStore.location", "keytool17.p12"), ("ssl.keyStore.password", "changeit")];
     for (client_auth, key, expected) in [
-        ("need", &nameless[..], Err("shown no certificate")),
+        ("need", &nameless[..], Err("presented no certificate")),
         ("want", &nameless, Ok(false)),
         ("none", &nameless, Ok(false)),
-        ("need", &stranger, Err("no authority that has signed")),
-        ("want", &stranger, Err("no authority that has signed")),
+        ("need", &stranger, Err("not signed by a CA")),
+        ("want", &stranger, Err("not signed by a CA")),
         ("none", &stranger, Ok(false)),
         ("want", &[], Ok(true)),
         ("none", &[], Ok(false)),

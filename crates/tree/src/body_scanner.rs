@@ -30,7 +30,7 @@ enum Part {
 
 /// The bytes are not the body of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("what came is not the body of a snapshot")]
+#[error("malformed snapshot data")]
 pub struct NoBody;
 
 const SESSION_BYTES: u64 = 12;

@@ -19,7 +19,7 @@ const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 
 /// A text is not the content of a quota's node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a part that is not key=number")]
+#[error("invalid quota field, expected key=number")]
 pub struct StatsTrackError;
 
 /// The content of a quota's node: limits or usage. Missing numbers read as -1.

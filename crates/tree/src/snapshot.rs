@@ -43,10 +43,10 @@ pub enum LoadError {
     #[error("{0}")]
     Io(io::Error),
     /// A length or count is invalid: what it is of, and its value.
-    #[error("a {0} of {1}")]
+    #[error("invalid length or count for {0}: {1}")]
     Length(&'static str, i32),
     /// The first node is not the root.
-    #[error("the first node is not the root")]
+    #[error("the first znode is not the root")]
     NoRoot,
     /// A path is invalid or occurs twice.
     #[error("invalid or duplicate path {0:?}")]

@@ -582,8 +582,8 @@ fn raw_body(nodes: &[(&str, i64, i64)]) -> Vec<u8> {
 fn inconsistent_bodies_are_refused_with_a_reason() {
     type Row = (&'static [(&'static str, i64, i64)], &'static str);
     let rows: [Row; 7] = [
-        (&[], "the first node is not the root"),
-        (&[("/a", 4, 0)], "the first node is not the root"),
+        (&[], "the first znode is not the root"),
+        (&[("/a", 4, 0)], "the first znode is not the root"),
         (&[("", 4, 0), ("/a/b", 4, 0)], "Invalid Datatree, unable to find parent of path /a/b"),
         (&[("", 4, 0), ("/a", 4, 0), ("/a", 4, 0)], "invalid or duplicate path \"/a\""),
         (&[("", 4, 0), ("", 4, 0)], "invalid or duplicate path \"\""),

@@ -205,7 +205,7 @@ impl Client {
             return;
         }
         if response.timeout_ms == 0 {
-            self.protocol_error("a session without a timeout");
+            self.protocol_error("a session timeout of 0");
             return;
         }
         self.session.establish(response);
@@ -249,8 +249,8 @@ impl Client {
         if error != ErrorCode::OK {
             self.log(
                 Level::Error,
-                "SASL authentication failed: the server refuses the user or the ticket; its log \
-                 has the reason"
+                "SASL authentication failed: the server rejected the credentials; see the server \
+                 log for the reason"
                     .to_owned(),
             );
             self.end(State::AuthFailed, ErrorCode::AUTH_FAILED);

@@ -102,7 +102,7 @@ impl Client {
             .ok()
             .filter(|length| *length <= self.options.max_frame_bytes)
         else {
-            self.protocol_error(&format!("a frame of {announced} bytes"));
+            self.protocol_error(&format!("an invalid packet length of {announced} bytes"));
             return Some(Frame::Done);
         };
         if rest.len() < PREFIX + length {
@@ -114,7 +114,7 @@ impl Client {
         }
         let frame = &rest[PREFIX..PREFIX + length];
         let Some(header) = frame.first_chunk::<REPLY_HEADER>() else {
-            self.protocol_error(&format!("a reply of {length} bytes"));
+            self.protocol_error(&format!("a truncated reply of {length} bytes"));
             return Some(Frame::Done);
         };
         let xid = i32::from_be_bytes(header[..4].try_into().expect("four bytes"));
@@ -186,7 +186,7 @@ impl Client {
         let mut r = Reader::with_max_length(bytes, i32::MAX);
         let read = (|| Ok::<_, JuteError>((r.int()?, r.int()?, r.buffer()?.unwrap_or_default())))();
         let Ok((kind, state, path)) = read else {
-            self.protocol_error("an event that cannot be read");
+            self.protocol_error("a malformed watch event");
             return Frame::Done;
         };
         // The path is the last field that was read.
@@ -202,7 +202,7 @@ impl Client {
         match self.phase {
             Phase::Handshake => match ConnectResponse::read(&self.link.received.bytes[range]) {
                 Some(response) => self.connect_answered(response),
-                None => self.protocol_error("no answer to a connect request"),
+                None => self.protocol_error("a malformed connect response"),
             },
             Phase::Sasl { awaits: Some(xid), is_last } => {
                 let mut r = Reader::with_max_length(&self.link.received.bytes[range], i32::MAX);
@@ -214,10 +214,10 @@ impl Client {
                     }
                     // Pings and events do not matter during SASL.
                     Ok((answered, _, _)) if answered < 0 => {}
-                    _ => self.protocol_error("no answer to a SASL token"),
+                    _ => self.protocol_error("an invalid SASL response"),
                 }
             }
-            _ => self.protocol_error("an unexpected frame"),
+            _ => self.protocol_error("an unexpected packet"),
         }
     }
 }

@@ -79,7 +79,7 @@ fn a_damaged_log_is_a_gap_and_an_interrupted_write_is_none() {
     };
     assert_eq!(log, "log.4");
     for point in [Point::Zxid(Zxid(5)), Point::Time(4500)] {
-        assert!(exported(&server, point).unwrap_err().contains("log.4 is damaged"));
+        assert!(exported(&server, point).unwrap_err().contains("log.4 is corrupt"));
     }
     let points = [Point::Zxid(Zxid(4)), Point::Before(Zxid(7)), Point::End];
     assert_eq!(points.map(|point| exported(&server, point)), [Ok(4), Ok(6), Ok(8)]);
@@ -165,8 +165,8 @@ fn a_moment_is_one_state_or_an_error() {
         (Point::Before(Zxid(0)), Err("before the history")),
         (Point::Before(Zxid(11)), Err("no transaction 0xb: zxid 0xa is followed by")),
         (Point::Zxid(Zxid(11)), Err("no transaction 0xb")),
-        (Point::Zxid(Zxid::new(9, 0)), Err("the history ends with")),
-        (Point::Zxid(Zxid(i64::MAX)), Err("the history ends with")),
+        (Point::Zxid(Zxid::new(9, 0)), Err("the last zxid is")),
+        (Point::Zxid(Zxid(i64::MAX)), Err("the last zxid is")),
     ] {
         match (exported(&server, point), expected) {
             (Ok(zxid), Ok(expected)) => assert_eq!(zxid, expected, "{point:?}"),

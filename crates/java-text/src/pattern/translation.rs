@@ -20,7 +20,10 @@ pub(super) fn translate(source: &str) -> Translated<(String, Vec<String>)> {
     let mut parser = Parser { text: &text, at: 0, flags: 0, depth: 0, names: Vec::new() };
     let translated = parser.alternatives()?;
     if parser.at < text.len() {
-        return Err(PatternError::Malformed { part: ")".to_owned(), cause: "closes no group" });
+        return Err(PatternError::Malformed {
+            part: ")".to_owned(),
+            cause: "has no matching opening parenthesis",
+        });
     }
     Ok((translated, parser.names))
 }
@@ -213,7 +216,7 @@ impl Parser<'_> {
                 (most.is_empty() || number(most)? >= least)
                     .then(|| (least, format!("{{{counts}}}")))
             });
-            counts.ok_or_else(|| self.malformed(from, "is no number of repetitions"))?
+            counts.ok_or_else(|| self.malformed(from, "is not a valid repetition count"))?
         } else {
             (u32::from(c == '+'), c.to_string())
         };
@@ -239,7 +242,9 @@ impl Parser<'_> {
                     && name.chars().all(|c| c.is_ascii_alphanumeric())
                     && !self.names.contains(name)
             });
-            self.names.push(name.ok_or_else(|| self.malformed(from, "is no new name of a group"))?);
+            self.names.push(
+                name.ok_or_else(|| self.malformed(from, "is an invalid or duplicate group name"))?,
+            );
             ""
         } else if self.skip("?") {
             if self.inline_flags(from)? == ')' {
@@ -269,7 +274,7 @@ impl Parser<'_> {
                 (Some('c'), _) => return Err(self.unsupported(from)),
                 (_, Some(bit)) if is_on => self.flags |= 1 << bit,
                 (_, Some(bit)) => self.flags &= !(1 << bit),
-                _ => return Err(self.malformed(from, "is no kind of group")),
+                _ => return Err(self.malformed(from, "is an unknown group type or flag")),
             }
         }
     }
@@ -326,7 +331,7 @@ impl Parser<'_> {
         sides.push(side);
         sides.retain(|side| !side.is_empty());
         if sides.is_empty() {
-            return Err(self.malformed(from, "is an empty class"));
+            return Err(self.malformed(from, "is an empty character class"));
         }
         Ok(format!("[{negation}{}]", sides.join("&&")))
     }
@@ -343,7 +348,7 @@ impl Parser<'_> {
         };
         match last {
             Some(Escape::Character(last)) if first <= last => Ok(last),
-            _ => Err(self.malformed(from, "is no range of characters")),
+            _ => Err(self.malformed(from, "is not a valid character range")),
         }
     }
 
@@ -358,7 +363,7 @@ impl Parser<'_> {
         } else if self.skip("k<") {
             let name = self.until('>').filter(|name| !name.is_empty());
             let index = self.names.iter().position(|known| Some(known) == name.as_ref());
-            1 + index.ok_or_else(|| self.malformed(from, "names no group"))?
+            1 + index.ok_or_else(|| self.malformed(from, "refers to an unknown group"))?
         } else if self.rest().starts_with(|c| matches!(c, '1'..='9')) {
             // Further digits count while there is such a group.
             let mut group = 0;
@@ -384,7 +389,8 @@ impl Parser<'_> {
 
     /// Reads an escape that stands for a character or a class.
     fn escape(&mut self, from: usize) -> Translated<Escape> {
-        let letter = self.take().ok_or_else(|| self.malformed(from, "escapes nothing"))?;
+        let letter =
+            self.take().ok_or_else(|| self.malformed(from, "is an incomplete escape sequence"))?;
         let class = |members: &str| {
             let negation = if letter.is_ascii_uppercase() { "^" } else { "" };
             Ok(Escape::Class(format!("[{negation}{members}]")))
@@ -425,7 +431,7 @@ impl Parser<'_> {
             },
             _ => (!letter.is_ascii_alphanumeric()).then(|| letter.into()),
         };
-        let value = value.ok_or_else(|| self.malformed(from, "is no escape"))?;
+        let value = value.ok_or_else(|| self.malformed(from, "is not a valid escape sequence"))?;
         char::from_u32(value).map(Escape::Character).ok_or_else(|| self.unsupported(from))
     }
 }

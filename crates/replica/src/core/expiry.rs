@@ -115,7 +115,7 @@ impl Core {
         if ms > 0
             && !(self.local.is_empty() && self.sessions().is_none_or(SessionTracker::is_empty))
         {
-            info!("Nothing was heard or done for {ms} ms: sessions live for as much longer");
+            info!("Process paused for {ms} ms; extending session deadlines by that time");
             self.local.postpone(ms);
             if let Role::Leading(leader) = &mut self.role {
                 leader.sessions.postpone(ms);

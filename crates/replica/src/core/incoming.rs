@@ -26,11 +26,11 @@ enum Unfit {
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::Unreadable(error) => write!(f, "it cannot be read: {error}"),
-            Unfit::OtherZxid(zxid) => write!(f, "its header has the zxid {zxid}"),
-            Unfit::BadPath(path) => write!(f, "it creates a node at the invalid path {path:?}"),
+            Unfit::Unreadable(error) => write!(f, "cannot decode it: {error}"),
+            Unfit::OtherZxid(zxid) => write!(f, "its header has a different zxid, {zxid}"),
+            Unfit::BadPath(path) => write!(f, "it creates a znode at the invalid path {path:?}"),
             Unfit::NoOwner(session) => {
-                write!(f, "it creates an ephemeral node of {session}, which is no valid session id")
+                write!(f, "it creates an ephemeral znode with the invalid owner {session}")
             }
         }
     }
@@ -47,8 +47,9 @@ impl Core {
             return self.zab.handle(now_ms, Zab::Packet { link, packet });
         };
         warn!(
-            "Closing a link: its transaction {} is refused, since {unfit}. Check that the leader \
-             runs a supported version, with the same extendedTypesEnabled as this server",
+            "Closing the quorum connection after invalid transaction {}: {unfit}. Check that the \
+             leader runs a supported version and has the same extendedTypesEnabled setting as this \
+             server",
             packet.zxid
         );
         self.outputs.push_back(Output::Peer(PeerStep::Close { link }));

@@ -25,9 +25,9 @@ impl Core {
         self.dialect.set_leader(self.features_of_leader());
         if self.dialect.offer(tree).hindrance == Some(Hindrance::Leader) {
             warn!(
-                "ClickHouse is offered only the feature flags for reads, since server {} does not \
-                 speak Keeper's dialect. Run Oxkeeper with oxkeeper.clickhouse.enabled=true on all \
-                 members",
+                "Offering ClickHouse only the feature flags for reads: server {} does not support \
+                 the ClickHouse Keeper extensions. Run Oxkeeper with \
+                 oxkeeper.clickhouse.enabled=true on all servers",
                 self.zab.upstream().map_or(0, |sid| sid.0)
             );
         }
@@ -59,7 +59,10 @@ impl Core {
     #[cold]
     pub(super) fn withhold(&mut self, origin: Origin) {
         let Origin { session, connection, .. } = origin;
-        info!("Closing the connection of session {session}: the leader does not know its request");
+        info!(
+            "Closing the connection of session {session}: the leader does not support its \
+             ClickHouse Keeper request"
+        );
         self.clients.remove(session);
         self.local.attach(session, None);
         self.answer(ErrorCode::UNIMPLEMENTED, origin);

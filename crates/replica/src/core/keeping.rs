@@ -144,7 +144,7 @@ impl Core {
             }
         }
         if self.keeping.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
-            info!("There has been no leader for too long: clients are disconnected");
+            info!("Disconnecting clients: timed out waiting for a leader");
             self.disconnect_all(Service::None);
         }
         let is_hopeless = |_: &mut u64| {
@@ -152,10 +152,7 @@ impl Core {
                 && !mutant!(WaitsWithoutProspect)
         };
         if self.keeping.until_ms.take_if(is_hopeless).is_some() {
-            info!(
-                "No election is within reach, and no leader can be joined: clients are \
-                 disconnected"
-            );
+            info!("Disconnecting clients: cannot reach a leader, or enough voters to elect one");
             self.disconnect_all(Service::None);
         }
     }
@@ -622,8 +619,8 @@ impl Core {
             // The requests stay here until the connection has ended, so that none behind the
             // dropped one is carried out.
             info!(
-                "Closing a connection: its request is too large to be handed on to this leader, \
-                 or two others have had it"
+                "Closing a client connection after a leader change: its pending request is too \
+                 large to resend, or was already sent to two leaders that failed"
             );
             return self.close(connection);
         }

@@ -242,7 +242,10 @@ impl Core {
     ) {
         let Ok(CreateSessionTxn { time_out }) = CreateSessionTxn::read(&mut Reader::new(body))
         else {
-            warn!("A learner asks for session {session} without a timeout");
+            warn!(
+                "Rejecting createSession for session {session} from a learner: the request has no \
+                 timeout"
+            );
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
         let (owner, sessions) = (self.learner(link), &mut self.role.leading().sessions);
@@ -457,7 +460,7 @@ impl Core {
         let (preparer, next) = self.next_txn(now, session, cxid);
         let zxid = next.zxid;
         let Some((payload, plan)) = preparer.write(&next, tree, write, refuses_ephemerals) else {
-            warn!("Failed to process a request of session {session}: it cannot be decoded");
+            warn!("Failed to process a request of session {session}: malformed request");
             return match origin {
                 Some(origin) => self.answer(ErrorCode::MARSHALLING_ERROR, origin),
                 None => self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None),
@@ -658,7 +661,7 @@ impl Core {
         if let Role::Leading(leader) = &mut self.role
             && std::mem::take(&mut leader.is_disk_full)
         {
-            info!("There is room for the transaction log again: writes are accepted");
+            info!("Disk space is available for the transaction log again; accepting writes");
         }
     }
 }

@@ -98,7 +98,8 @@ impl Core {
         let Role::Learning(learning) = &mut self.role else { return };
         let Some(waiting) = learning.returning.get_mut(&session) else {
             return warn!(
-                "The leader has answered for session {session}, for which it was not asked"
+                "Ignoring an unexpected revalidation response from the leader for session \
+                 {session}"
             );
         };
         let Some(Revalidation { connection, timeout_ms, .. }) = waiting.pop_front() else { return };
@@ -162,7 +163,7 @@ impl Core {
             return self.withhold(origin);
         }
         if !can_be_decoded(op, &body, self.options.max_length) {
-            warn!("Failed to process a request of session {session}: it cannot be decoded");
+            warn!("Failed to process a request of session {session}: malformed request");
             return self.answer(ErrorCode::MARSHALLING_ERROR, origin);
         }
         let Some(origin) = self.handle_local_session(now, op, &body, origin) else { return };

@@ -143,7 +143,7 @@ impl Core {
         }
         let service = self
             .service_after(state, is_exact)
-            .inspect_err(|reason| warn!("The clients from before the reload are closed: {reason}"))
+            .inspect_err(|reason| warn!("Closing client connections after the reload: {reason}"))
             .ok()??;
         match state.serving {
             Serving::Member(mut tenure) => {
@@ -178,8 +178,12 @@ impl Core {
             && self.zab.me().0 == state.server;
         match state.serving {
             Serving::Nobody => Ok(None),
-            _ if !is_same_server => Err("the configuration makes this another server"),
-            _ if !is_exact => Err("the files do not make the tree that they have seen"),
+            _ if !is_same_server => {
+                Err("the server id or the mode (standalone or ensemble) has changed")
+            }
+            _ if !is_exact => {
+                Err("the data recovered from disk differs from the data before the reload")
+            }
             Serving::ReadOnly if self.options.read_only_after_ms.is_none() => {
                 Err("read-only mode is no longer enabled")
             }

@@ -83,7 +83,7 @@ impl Front {
         let connection = &mut self.connections[slot as usize];
         let Ok(packet) = AuthPacket::read(r) else {
             warn!(
-                "Close of session {}: an auth packet from {} cannot be decoded",
+                "Closing the connection of session {}: malformed auth packet from {}",
                 connection.session,
                 JavaAddress(connection.peer)
             );
@@ -123,10 +123,10 @@ impl Front {
             AuthOutcome::TooMany => {
                 if let Some(more) = self.gates.identities.pass(context.now.mono_ms) {
                     warn!(
-                        "Close of session {session} of {peer}: a connection may have \
-                         {MOST_IDENTITIES} identities, of {LONGEST_IDENTITY_BYTES} bytes each and \
-                         {MOST_IDENTITY_BYTES} bytes together. Let the client use fewer or \
-                         shorter ones, or several connections{more}"
+                        "Closing the connection of session {session} from {peer}: auth identity \
+                         limit exceeded ({MOST_IDENTITIES} identities per connection, \
+                         {LONGEST_IDENTITY_BYTES} bytes each, {MOST_IDENTITY_BYTES} bytes in \
+                         total). Use fewer or shorter identities, or several connections{more}"
                     );
                 }
             }
@@ -162,7 +162,7 @@ impl Front {
         let Ok(GetSaslRequest { token: Some(token) }) = GetSaslRequest::read(r) else {
             let connection = &self.connections[slot as usize];
             warn!(
-                "Close of session {}: a SASL packet from {} cannot be decoded",
+                "Closing the connection of session {}: malformed SASL packet from {}",
                 connection.session,
                 JavaAddress(connection.peer)
             );
@@ -194,7 +194,7 @@ impl Front {
                 self.take_login_step(context.out, slot, xid, mechanism, result)
             }
             Exchange::Over | Exchange::Away => {
-                self.refuse_login(context.out, slot, xid, "the login is over")
+                self.refuse_login(context.out, slot, xid, "the SASL exchange has already finished")
             }
         }
     }

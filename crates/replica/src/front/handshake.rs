@@ -35,16 +35,19 @@ impl Front {
             return Flow::Drop;
         }
         let Ok(request) = ConnectRequest::read(&mut r) else {
-            warn!("Closing the connection from {peer}: its first frame is no connect request");
+            warn!(
+                "Closing the connection from {peer}: the first packet is not a valid connect \
+                 request"
+            );
             return Flow::Drop;
         };
         let admission = self.admission(context.now, self.negotiate(request.time_out), bytes);
         if admission == Admission::Refused {
             if let Some(more) = self.gates.out_of_touch.pass(context.now.mono_ms) {
                 info!(
-                    "Closing the connection from {peer}: this server is out of touch with its \
-                     ensemble. The client can use another member; check the network between the \
-                     members{more}"
+                    "Closing the connection from {peer}: this server has lost contact with the \
+                     quorum. The client can use another server; check the network between the \
+                     servers{more}"
                 );
             }
             return Flow::Drop;
@@ -99,8 +102,8 @@ impl Front {
                 Err(_) => {
                     self.stats.throttled_connects += 1;
                     warn!(
-                        "Closing the connection from {peer}: there are more connect requests than \
-                         connection_throttle_tokens allows"
+                        "Closing the connection from {peer}: connection rate limit exceeded \
+                         (connection_throttle_tokens)"
                     );
                     return false;
                 }
@@ -135,7 +138,10 @@ impl Front {
             }
             // Java sends the same header in place of a connect response, but leaves the connection
             // open.
-            info!("Refusing a new session to {peer}: without a leader there are only local ones");
+            info!(
+                "Refusing a new session for {peer}: read-only mode requires local sessions \
+                 (localSessionsEnabled)"
+            );
             return Some(self.refuse_write(context, 0, Flow::Close));
         }
         context.tree.session_timeout_ms(session)?;

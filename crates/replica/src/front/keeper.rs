@@ -126,12 +126,16 @@ impl Front {
     /// Closes the connections with flags that the new leader cannot keep.
     pub(super) fn review_marks(&mut self, outlets: &mut impl Outlets) {
         let kept = self.keeper.dialect.under_leader();
-        self.close_marked(kept, "the new leader does not speak Keeper's dialect", outlets);
+        self.close_marked(
+            kept,
+            "the new leader does not support the ClickHouse Keeper extensions",
+            outlets,
+        );
     }
 
     /// Closes all marked connections, since the dialect is off from now on.
     pub(super) fn end_marks(&mut self, outlets: &mut impl Outlets) {
-        self.close_marked(Features::NONE, "the tree has a znode /keeper/feature_flags", outlets);
+        self.close_marked(Features::NONE, "a real znode /keeper/feature_flags now exists", outlets);
     }
 
     fn close_marked(&mut self, kept: Features, reason: &str, outlets: &mut impl Outlets) {
@@ -145,8 +149,8 @@ impl Front {
         }
         if count > 0 {
             info!(
-                "Closing {count} connections of ClickHouse, which rely on feature flags that are \
-                 no longer offered: {reason}"
+                "Closing {count} ClickHouse connections that rely on feature flags which are no \
+                 longer offered: {reason}"
             );
         }
     }
@@ -172,20 +176,23 @@ impl Front {
         {
             let advice = match known.map(|at| VERSIONS[at].1) {
                 Some(setting) if is_hopeless => format!(
-                    "ClickHouse does that with {setting}, and cannot connect. Remove the setting \
-                     from the <zookeeper> section of its configuration"
+                    "ClickHouse requests this version when {setting} is set, and cannot connect. \
+                     Remove the setting from the <zookeeper> section of its configuration"
                 ),
                 Some(setting) => format!(
-                    "ClickHouse does that with {setting}, and connects without it after some \
-                     attempts. Remove the setting from the <zookeeper> section of its configuration"
+                    "ClickHouse requests this version when {setting} is set, and falls back after \
+                     several attempts. Remove the setting from the <zookeeper> section of its \
+                     configuration"
                 ),
-                None => "It is answered in version 0, as by ZooKeeper. If it fails to connect, \
-                         switch off its extensions of ZooKeeper's protocol"
-                    .to_owned(),
+                None => {
+                    "Replying with version 0, as ZooKeeper does. If the client fails to connect, \
+                     disable its protocol extensions"
+                        .to_owned()
+                }
             };
             warn!(
-                "Client {} asks for version {version} of the protocol, and this server speaks only \
-                 version 0. {advice}{more}",
+                "Client {} requested protocol version {version}, but only version 0 is supported. \
+                 {advice}{more}",
                 JavaAddress(connection.peer)
             );
         }

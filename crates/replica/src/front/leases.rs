@@ -237,9 +237,9 @@ impl Front {
             self.lease.was_stale = true;
             if let Some(more) = self.gates.lease.pass(now.mono_ms) {
                 warn!(
-                    "No leader has confirmed this server in time: {closed} connections are closed \
-                     before their sessions can expire. Check the network between the members, or \
-                     use longer session timeouts{more}"
+                    "Lost contact with the quorum: closing {closed} client connections so that the \
+                     clients notice before their sessions can expire. Check the network between \
+                     the servers, or use longer session timeouts{more}"
                 );
             }
         }

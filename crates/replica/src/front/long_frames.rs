@@ -75,19 +75,19 @@ impl Front {
             Excess::MultiRead => {
                 let Some(more) = self.gates.multi_read.pass(now.mono_ms) else { return };
                 warn!(
-                    "A multiRead of session {session} from {peer} has a reply of more than {} MiB, \
-                     so its last operations fail with ThrottledOp. Let the client read fewer \
-                     znodes at a time{more}",
+                    "Response to a multiRead of session {session} from {peer} exceeds {} MiB; the \
+                     remaining operations fail with ThrottledOp. Read fewer znodes per \
+                     request{more}",
                     MULTI_READ_LIMIT_BYTES >> 20
                 );
             }
             Excess::Frame => {
                 let Some(more) = self.gates.frame.pass(now.mono_ms) else { return };
                 warn!(
-                    "A read of session {session} from {peer} fails with MarshallingError, since \
-                     its reply would exceed the 2 GiB of a frame. For a list, delete some of the \
-                     children by name and spread them over several parents; for a multiRead, read \
-                     fewer znodes at a time{more}"
+                    "Read by session {session} from {peer} failed with MarshallingError: the \
+                     response would exceed the packet limit of 2 GiB. For getChildren, delete some \
+                     children by name and spread them over several parents; for multiRead, read \
+                     fewer znodes per request{more}"
                 );
             }
         }

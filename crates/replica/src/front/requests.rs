@@ -45,7 +45,8 @@ impl Front {
         let Ok(RequestHeader { xid, kind }) = RequestHeader::read(&mut r) else {
             let connection = &self.connections[slot as usize];
             warn!(
-                "Close of session {}: a frame from {} is too short for a request",
+                "Closing the connection of session {}: packet from {} is too short for a request \
+                 header",
                 connection.session,
                 JavaAddress(connection.peer)
             );
@@ -254,8 +255,8 @@ impl Front {
         let connection = &mut self.connections[context.slot as usize];
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
-                "Close of session {}: a request of {} bytes from {} is one too many beyond \
-                 largeRequestMaxBytes",
+                "Closing the connection of session {}: request of {} bytes from {} would take the \
+                 pending large requests over largeRequestMaxBytes",
                 connection.session,
                 body.len() + REQUEST_HEADER_BYTES,
                 JavaAddress(connection.peer)

@@ -67,16 +67,17 @@ impl Front {
             }
             Eviction::Unverifiable => {
                 return warn!(
-                    "Closing the connection of session {session} from {peer} with {} rate-limited \
-                     requests: no ping was read for a session timeout. The session continues. Make \
-                     the client send fewer requests at a time, or raise the rate limit{more}",
+                    "Closing the connection of session {session} from {peer}: {} rate-limited \
+                     requests are queued, and no ping could be read for a whole session timeout. \
+                     The session stays valid. Make the client send fewer requests at a time, or \
+                     raise the rate limit{more}",
                     self.flow.queued(slot)
                 );
             }
         };
         warn!(
             "Closing the connection of session {session} from {peer} with {} unsent bytes: {cause} \
-             the budget of {} bytes. The session continues. {remedy}, or raise \
+             the server-wide limit of {} bytes. The session stays valid. {remedy}, or raise \
              oxkeeper.maxUnsentBytes{more}",
             self.flow.unsent_bytes(slot),
             self.options.limits.unsent.max_bytes()

@@ -27,19 +27,19 @@ pub fn understands(version: u32) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// They do not begin like one.
-    #[error("the bytes are not the state of a reload")]
+    #[error("the reload state has an unrecognized format")]
     Foreign,
     /// They have a version that this release does not read.
     #[error(
-        "the state has version {0} and this program reads up to {VERSION}: restart the server \
-         instead of reloading it"
+        "the reload state has version {0}, but this binary supports only up to {VERSION}: restart \
+         the server instead of reloading it"
     )]
     Version(u32),
     /// They end too early.
-    #[error("the state ends too early")]
+    #[error("the reload state is truncated")]
     Truncated,
     /// This part has an impossible value.
-    #[error("the state has an invalid {0}")]
+    #[error("the reload state has an invalid {0}")]
     Invalid(&'static str),
 }
 
@@ -317,7 +317,7 @@ impl<'a> Decoder<'a> {
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
                 let (path, kinds) = (path(input)?, Kinds::from_bits(input.u8()?));
-                Ok((path, kinds.ok_or(FormatError::Invalid("kind of watch"))?))
+                Ok((path, kinds.ok_or(FormatError::Invalid("watch type"))?))
             })?,
             statistics: self.list(Self::u64)?,
             parked: self.list(|input| {

@@ -40,7 +40,7 @@ impl KeptFile {
             }
             copy.set_size(self.0.size()?)
         })?;
-        log::warn!("Restored the removed file {} from an open descriptor", path.display());
+        log::warn!("Restored the removed file {} from an open file descriptor", path.display());
         Ok(())
     }
 }

@@ -89,7 +89,9 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
     let logs = needed_logs(disk, directories, base)?;
     let last = read_logs(disk, directories, base, &logs, None)?.last;
     match committed.max(newest).max(logs.last().copied()).filter(|reached| *reached > last) {
-        Some(zxid) => Err(io::Error::other(format!("they end at zxid {last}, before {zxid}"))),
+        Some(zxid) => {
+            Err(io::Error::other(format!("the data ends at zxid {last}, expected at least {zxid}")))
+        }
         None => Ok(()),
     }
 }

@@ -76,10 +76,10 @@ pub fn follows(last: Zxid, next: Zxid) -> bool {
     next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 
-const REMEDY_LOG: &str = "While the other members serve: move the version-2 directories aside, \
-                          keep them, and let the server synchronise. Standalone: restore a \
-                          backup, or move the file away together with all later ones if losing \
-                          what they hold is acceptable.";
+const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2 directories \
+                          aside, keep them, and restart the server so that it syncs from the \
+                          leader. Standalone: restore a backup or, if you accept losing their \
+                          transactions, move this log and all later ones away.";
 
 /// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
 /// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them
@@ -110,7 +110,7 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
             }
             if file.zxid > last && !follows(last, file.zxid) {
                 return Err(damaged_log(&format!(
-                    "{} was begun, but the history ends with zxid {last}",
+                    "transactions are missing before {}: the earlier files end at zxid {last}",
                     file.name
                 )));
             }
@@ -134,7 +134,8 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
             return Err(unproven(*zxid, base, history.last).into());
         }
         history.notes.push(format!(
-            "the snapshot of zxid {zxid} cannot be read; the log proves the history without it"
+            "Cannot read snapshot {zxid}; recovering the same state from an older snapshot and the \
+             transaction log"
         ));
     }
     (history.epochs, history.places) = (epochs, chain.places);
@@ -142,7 +143,7 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
 }
 
 fn damaged_log(reason: &str) -> OpenError {
-    damaged(format!("The transaction log is damaged: {reason}."), REMEDY_LOG).into()
+    damaged(format!("The transaction log is corrupt: {reason}."), REMEDY_LOG).into()
 }
 
 /// What one log adds to a history.
@@ -216,15 +217,15 @@ fn examine_log(
             } else if !is_dropped {
                 let name = &file.name;
                 records.wrong = Some(format!(
-                    "the last record of {name} lacks its end mark, and the next file does not \
-                     tell whether it counts"
+                    "the last record of {name} has no end-of-record marker, and the next log does \
+                     not start at a matching zxid"
                 ));
             }
         }
         LogEnd::Torn { records_follow } => match next_name {
             None => notes.push(format!(
-                "{} ends with an interrupted write at offset {end}, after zxid {last}; {} bytes \
-                 do not count",
+                "{} ends with an interrupted write at offset {end}, after zxid {last}; ignoring \
+                 the last {} bytes",
                 file.name,
                 scan.data_end - end
             )),
@@ -233,15 +234,16 @@ fn examine_log(
             Some(next) => {
                 let name = &file.name;
                 records.wrong = Some(format!(
-                    "{name} ends with an interrupted write after zxid {last}, and the next log \
-                     begins with {next}"
+                    "{name} ends with an interrupted write after zxid {last}, but the next log \
+                     starts at zxid {next}"
                 ));
             }
         },
         LogEnd::Damaged(reason) => match next_name {
             Some(next) if next == last.next() && scan.has_header => {
                 notes.push(format!(
-                    "{}: {reason}; the next log goes on after the last good record",
+                    "{}: {reason}; ignored, because the next log continues from the last valid \
+                     record",
                     file.name
                 ));
             }
@@ -269,12 +271,12 @@ pub(super) fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
 
 pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Damaged {
     let reason = format!(
-        "The snapshot of zxid {zxid} cannot be read, and the older snapshot of zxid {base} with \
-         the logs after it (up to {last}) does not prove the same history."
+        "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {base} with the \
+         transaction logs (up to zxid {last}) leads to the same state."
     );
-    let remedy = "While the other members serve: move the version-2 directories aside, keep them, \
-                  and let the server synchronise. Standalone: restore the snapshot from a backup, \
-                  or remove it to go on from the older one.";
+    let remedy = "If the other servers have a quorum: move the version-2 directories aside, keep \
+                  them, and restart the server so that it syncs from the leader. Standalone: \
+                  restore the snapshot from a backup, or remove it to start from the older one.";
     damaged(reason, remedy)
 }
 
@@ -313,7 +315,7 @@ impl Chain {
         let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
         let wrong = |reason: String| Ok(Accepted::Wrong(reason));
         if offset == crate::log_format::FILE_HEADER.len() && zxid != logs[index].zxid {
-            return wrong(format!("{name} begins with zxid {zxid}"));
+            return wrong(format!("{name} starts at zxid {zxid}, which does not match its name"));
         }
         if zxid == self.base && record.kind != ERROR_TYPE {
             let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
@@ -328,13 +330,15 @@ impl Chain {
             return if is_known {
                 Ok(Accepted::Known)
             } else {
-                wrong(format!("in {name} at offset {offset} zxid {zxid} comes after {last}"))
+                wrong(format!(
+                    "zxid out of order in {name} at offset {offset}: {zxid} comes after {last}"
+                ))
             };
         }
         if !follows(last, zxid) {
             return wrong(format!(
-                "in {name} at offset {offset} zxid {zxid} comes after {last}: what lies between \
-                 is missing"
+                "transactions are missing in {name} at offset {offset}: zxid {zxid} comes after \
+                 {last}"
             ));
         }
         match self.epochs.last_mut() {

@@ -90,12 +90,12 @@ impl Records<'_> {
                 .map(|record| (record.zxid, record.end()))
             else {
                 let reason = format!(
-                    "The transaction log has changed while it was read: {} at offset {at}.",
+                    "The transaction log changed while it was being read: {} at offset {at}.",
                     file.name
                 );
                 return Err(damaged(
                     reason,
-                    "Start the server again; if it does not, its message says what is damaged.",
+                    "Restart the server. If a file is corrupt, the startup error names it.",
                 )
                 .into());
             };

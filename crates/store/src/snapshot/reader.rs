@@ -26,7 +26,7 @@ const READ_BACK_BYTES: usize = 128 << 10;
 const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
 fn ended() -> io::Error {
-    damaged("the snapshot ends too early")
+    damaged("the snapshot is truncated")
 }
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
@@ -137,7 +137,7 @@ impl SnapshotReader {
         })?;
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {
-            return Err(damaged("the snapshot does not begin with ZKSN"));
+            return Err(damaged("the snapshot has a bad magic number, expected ZKSN"));
         }
         reader.header_rest.copy_from_slice(&header[4..]);
         Ok(reader)
@@ -213,7 +213,7 @@ impl SnapshotReader {
         let mut tail = Vec::new();
         (&mut self).take(LONGEST_TAIL_BYTES as u64).read_to_end(&mut tail)?;
         read_tail(sum, &tail)
-            .map_err(|reason| damaged(format!("the snapshot is damaged: {reason}")))
+            .map_err(|reason| damaged(format!("the snapshot is corrupt: {reason}")))
     }
 }
 
@@ -302,12 +302,12 @@ impl<R: BufRead> SnappyReader<R> {
 
     /// Decompresses the next block. Returns false at the end of the file.
     fn next_block(&mut self) -> io::Result<bool> {
-        let broken = |_| damaged("a block of the compressed snapshot is damaged");
+        let broken = |_| damaged("a block of the compressed snapshot is corrupt");
         if !self.begun {
             let mut header = [0; SNAPPY_HEADER.len()];
             self.bytes.read_exact(&mut header).map_err(|_| ended())?;
             if header[..8] != SNAPPY_MAGIC {
-                return Err(damaged("the snapshot does not begin as snappy-java's streams do"));
+                return Err(damaged("the snapshot has an invalid snappy-java header"));
             }
             self.begun = true;
         }
@@ -325,13 +325,17 @@ impl<R: BufRead> SnappyReader<R> {
             }
             let length = u32::from_be_bytes(length) as usize;
             if length > LONGEST_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!("a compressed block of {length} bytes")));
+                return Err(damaged(format!(
+                    "compressed snappy block is too large: {length} bytes"
+                )));
             }
             self.packed.resize(length, 0);
             self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
             let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
             if unpacked > LONGEST_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!("a block of {unpacked} bytes")));
+                return Err(damaged(format!(
+                    "uncompressed snappy block is too large: {unpacked} bytes"
+                )));
             }
             self.block.resize(unpacked, 0);
             snap::raw::Decoder::new().decompress(&self.packed, &mut self.block).map_err(broken)?;

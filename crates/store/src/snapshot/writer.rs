@@ -127,7 +127,9 @@ impl SnapshotWriter {
         // The purge may remove the older snapshots that could replace this one
         // (`read-back-before-purge`).
         if read_back(&self.disk, &self.temporary, rest)? != end {
-            return Err(damaged("the snapshot reads back with another end than was written"));
+            return Err(damaged(
+                "snapshot verification failed: the trailer read back differs from the one written",
+            ));
         }
         self.publish(size_bytes)
     }
@@ -211,7 +213,10 @@ impl Drop for SnapshotWriter {
             // A dropped GzEncoder writes its trailer, which does no harm to a file that is removed.
             self.packer = None;
             if let Err(error) = self.disk.remove(&self.temporary) {
-                log::warn!("could not remove the unfinished {}: {error}", self.temporary.display());
+                log::warn!(
+                    "Cannot remove the incomplete snapshot {}: {error}",
+                    self.temporary.display()
+                );
             }
         }
     }
