@@ -279,7 +279,7 @@ impl Connection {
                     }
                 }
                 Output::Disconnect => {
-                    // Not when a link is merely dropped: after a fork the parent goes on with the
+                    // Not when a link is merely dropped: after a fork the parent continues with the
                     // same connection.
                     if let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link {
                         tls.close(stream);

@@ -1,5 +1,5 @@
-//! Loads libraries of the system when they are needed, so that programs without TLS and SASL carry
-//! and need none of them. A copy that is linked into the program comes first, see `linked.h`.
+//! Loads OpenSSL and Cyrus SASL on demand, so that applications without TLS and SASL do not depend
+//! on them. A copy linked into the application takes precedence; see `linked.h`.
 
 use std::ffi::{CStr, c_void};
 

@@ -1,4 +1,5 @@
-//! Creates a handle. `options.rs` reads what the initialisers differ in.
+//! Creates a handle for `zookeeper_init` and its variants. `options.rs` parses their differing
+//! arguments.
 
 use crate::engine::Engine;
 use crate::handle::{Common, Handle};

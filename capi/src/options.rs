@@ -1,4 +1,4 @@
-//! Reads and checks the arguments in which the initialisers differ, `zoo_options_t` among them.
+//! Parses and validates the arguments of the `zookeeper_init` variants, including `zoo_options_t`.
 
 use crate::arguments::{owned_string, string};
 use crate::log::LogCallback;

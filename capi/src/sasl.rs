@@ -125,7 +125,7 @@ pub struct SaslClient {
     uses_host_name: bool,
     mechanisms: Option<CString>,
     callbacks: *const SaslCallback,
-    /// The `sasl_conn_t` of the present connection, or null.
+    /// The `sasl_conn_t` of the current connection, or null.
     connection: Mutex<Conversation>,
 }
 
@@ -245,8 +245,8 @@ impl SaslClient {
                 && !mechanism.is_null()
                 && CStr::from_ptr(mechanism) == c"DIGEST-MD5"
             {
-                // Java's servers refuse to go on with an earlier login, which this token would ask
-                // for.
+                // Java's servers refuse to continue with an earlier login, which this token would
+                // ask for.
                 length = 0;
             }
             self.judge(

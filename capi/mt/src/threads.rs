@@ -5,7 +5,7 @@
 //! I/O thread submits the batch to the client. If that thread is asleep, a synchronous call submits
 //! and writes by itself, which saves a context switch.
 //!
-//! A forked child has the socket but not the threads, and any lock may be held there for ever. So
+//! A forked child has the socket but not the threads, and any lock may be held there forever. So
 //! every entry checks the process before it waits for a lock.
 
 use crate::queue::Queue;

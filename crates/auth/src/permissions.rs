@@ -1,5 +1,6 @@
-//! Checks of permissions whose cost is the sum of entries, identities and operations, and never
-//! their product.
+//! ACL checks for requests with many operations. Their cost grows with the sum of ACL entries,
+//! identities and operations instead of the product, so that one large multi cannot stall the
+//! server.
 
 use crate::schemes::is_anyone;
 use crate::{Identity, Schemes};

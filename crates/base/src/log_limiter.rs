@@ -34,7 +34,7 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
         Suppressed(std::mem::take(&mut self.suppressed))
     }
 
-    /// Returns whether the present interval has had its line.
+    /// Returns whether the current interval has had its line.
     pub fn is_closed(&self, now_ms: u64) -> bool {
         now_ms < self.next_ms
     }

@@ -1,4 +1,4 @@
-//! Collects deliveries for another thread without an allocation for each.
+//! Batches replies and watch events for delivery to another thread, without an allocation for each.
 
 use crate::{Completion, Output, Password, SessionEvent, State, WatchEvent, WatcherId};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};

@@ -61,7 +61,7 @@ impl State {
         matches!(self, Self::Connected | Self::ReadOnly)
     }
 
-    /// Returns whether the session has ended for good.
+    /// Returns whether the session has ended permanently.
     pub fn is_over(self) -> bool {
         matches!(self, Self::Expired | Self::AuthFailed | Self::Closed)
     }

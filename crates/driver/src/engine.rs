@@ -98,7 +98,7 @@ struct Link {
     tls: Option<Box<TlsLayer>>,
 }
 
-/// The login on the present connection.
+/// The login on the current connection.
 #[derive(Default)]
 struct Login {
     /// Counts logins, since the answer to an earlier one may come late.

@@ -4,7 +4,7 @@
 //! - [`Handle`] is the asynchronous interface below it: any thread submits requests, and a
 //!   [`Sink`] gets all replies and events in batches.
 //! - [`Security`] is TLS and SASL for both, made from the [`Properties`] of Java's client.
-//! - [`ask`] and [`ask_host`] ask a server a four-letter word.
+//! - [`ask`] and [`ask_host`] send a server a four-letter command.
 
 #![forbid(unsafe_code)]
 

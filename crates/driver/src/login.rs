@@ -1,4 +1,4 @@
-//! The client's side of SASL: from a section of the JAAS file to the tokens that a server gets.
+//! Client-side SASL authentication: produces the tokens for the server from a JAAS section.
 
 use crate::properties::Properties;
 use oxkeeper_kerberos::{Initiator as Tickets, Kerberos, KerberosError};
@@ -129,7 +129,7 @@ impl Login {
     /// Continues with the server's token. May wait for a KDC.
     pub fn go_on(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
-            // What servers without SASL answer, and those that go on without a login that has
+            // What servers without SASL answer, and those that continue without a login that has
             // failed.
             return Err(
                 "the server has no SASL configuration, or rejected the credentials; check the \

@@ -1,5 +1,5 @@
-//! The properties of a client, from where ZooKeeper's tools take them: `-D` flags, the variables of
-//! the scripts, and a file.
+//! Collects client properties from the same sources as ZooKeeper's tools: `-D` flags, the scripts'
+//! environment variables, and a properties file.
 
 use oxkeeper_java_text::properties::{self, PropertiesError, trim};
 use oxkeeper_java_text::{saved, system, system_text};

@@ -1,5 +1,5 @@
-//! How a client protects its connections, and how it proves who it is: the properties of Java's
-//! client, and what they name.
+//! Builds a client's TLS and SASL settings from the Java client's properties and the files that
+//! they refer to.
 
 use crate::login::{Login, LoginError};
 use crate::properties::Properties;
@@ -41,7 +41,7 @@ static OF_PROCESS: OnceLock<Security> = OnceLock::new();
 #[derive(Clone)]
 struct Tls {
     context: Arc<Context>,
-    /// Does not compare hosts, as Java's tool for four-letter words. They have no secrets, and a
+    /// Does not compare hosts, as Java's tool for four-letter commands. They have no secrets, and a
     /// server is often asked as `localhost`.
     for_words: Arc<Context>,
     /// Whether a certificate may name the server's address in place of its host, as in Java with
@@ -286,7 +286,7 @@ impl Security {
         Some(tls.context.dial(if tls.accepts_address { &names } else { &names[..1] }))
     }
 
-    /// As [`Self::dial`], for a four-letter word.
+    /// As [`Self::dial`], for a four-letter command.
     pub(crate) fn dial_for_word(&self, host: &str, address: SocketAddr) -> Option<Session> {
         let tls = self.tls.as_ref()?;
         let _ = tls.for_words.reload();

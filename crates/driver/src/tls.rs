@@ -1,5 +1,4 @@
-//! TLS on a connection: what the socket has received becomes plaintext, and what is written becomes
-//! records.
+//! Client-side TLS: decrypts what the socket receives and encrypts what the client writes.
 
 use oxkeeper_java_text::system_text;
 use oxkeeper_net::{FlushOutcome, WriteBuffer};

@@ -1,4 +1,4 @@
-//! Blocking connections, and four-letter words sent over them.
+//! Blocking connections, and four-letter commands sent over them.
 
 use crate::Security;
 use crate::tls::{self, TlsLayer};
@@ -151,7 +151,7 @@ impl Write for Connection {
     }
 }
 
-/// Asks the server at an address of a host a four-letter word, and reads until it closes the
+/// Asks the server at an address of a host a four-letter command, and reads until it closes the
 /// connection.
 ///
 /// # Errors
@@ -173,8 +173,8 @@ pub fn ask(
     connection.read_answer()
 }
 
-/// Asks a four-letter word at each address of a host, until one answers. The time limit applies to
-/// each.
+/// Asks a four-letter command at each address of a host, until one answers. The time limit applies
+/// to each.
 ///
 /// # Errors
 /// As [`Connection::open_host`].

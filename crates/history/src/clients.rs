@@ -1,4 +1,5 @@
-//! What the notes on sessions say of an event: its client, and who has ended the session.
+//! Attributes history events to clients. Uses the recorded session metadata to find the address and
+//! identities behind a change, and who closed a session.
 
 use crate::entry::Moment;
 use crate::error::Error;

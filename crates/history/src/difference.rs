@@ -1,4 +1,4 @@
-//! The difference between two values of a znode, line by line.
+//! Computes a line diff between two versions of a znode's data.
 
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;

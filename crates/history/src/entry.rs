@@ -1,4 +1,4 @@
-//! What a search finds: events, gaps, and notes on a session.
+//! The results of a history search: changes, gaps in the transaction logs, and session metadata.
 
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Zxid};
 use oxkeeper_store::session_notes::{Client, Note};
@@ -204,7 +204,7 @@ pub enum Cause {
     Missing,
     /// This log was removed after the directory was listed.
     Purged(String),
-    /// A log is damaged.
+    /// A log is corrupt.
     Damaged {
         /// Its name.
         log: String,

@@ -1,4 +1,4 @@
-//! Why a question about the past has no answer.
+//! Errors of history searches and point-in-time exports.
 
 use crate::entry::Gap;
 use oxkeeper_proto::Zxid;

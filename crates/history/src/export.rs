@@ -1,4 +1,4 @@
-//! A subtree as it was at a zxid or a time.
+//! Exports a subtree as it was at a given zxid or time.
 
 use crate::entry::Gap;
 use crate::error::Error;

@@ -1,4 +1,5 @@
-//! The files of one history, and the bounds within which they are read.
+//! Lists the transaction logs and snapshots for a history search, and defines the resource limits
+//! for reading them.
 
 use crate::clients::Clients;
 use crate::entry::Moment;
@@ -24,14 +25,14 @@ pub struct Source {
     pub snapshots: PathBuf,
     /// The directory with the logs.
     pub logs: PathBuf,
-    /// The label of a history that was set aside there, to be read in place of the present one.
+    /// The label of a history that was set aside there, to be read in place of the current one.
     pub aside: Option<String>,
     /// Further directories with notes on sessions, such as those of other members.
     pub notes: Vec<PathBuf>,
 }
 
 impl Source {
-    /// Names the present history in two `version-2` directories.
+    /// Names the current history in two `version-2` directories.
     pub fn new(snapshots: PathBuf, logs: PathBuf) -> Self {
         Self { snapshots, logs, aside: None, notes: Vec::new() }
     }

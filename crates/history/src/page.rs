@@ -32,7 +32,7 @@ struct Newest {
 
 impl History<'_> {
     /// Returns up to `most` entries. The logs are searched one by one from the newest on, so that a
-    /// budget that ends the search leaves the newest entries and the place to go on from.
+    /// budget that ends the search leaves the newest entries and the place to continue from.
     ///
     /// # Errors
     /// A log cannot be read, or the budget does not suffice for the newest log of the range.

@@ -1,4 +1,4 @@
-//! Rebuilds the znodes of a scope at a zxid, from a snapshot and the log behind it.
+//! Rebuilds the selected znodes as of a zxid, from a snapshot and the transaction logs after it.
 
 use crate::entry::{Cause, Gap};
 use crate::error::Error;

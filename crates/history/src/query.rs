@@ -1,4 +1,4 @@
-//! What a search looks for.
+//! The parameters of a history search: which znodes or session, which range, and how much detail.
 
 use crate::entry::{Gap, Moment};
 use oxkeeper_proto::{SessionId, Zxid};

@@ -1,4 +1,4 @@
-//! Reads the znodes of a scope from a snapshot, and passes over all others.
+//! Streams a snapshot file and keeps only the znodes that a history query selects.
 
 use crate::entry::{Data, Kind, Value};
 use crate::error::Error;
@@ -23,7 +23,7 @@ const TTL_MASK: i64 = (1 << 40) - 1;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reach {
     /// It has no effect of a transaction behind this one. Java writes a snapshot while transactions
-    /// go on, so the state is exact only once the log is replayed up to here.
+    /// continue, so the state is exact only once the log is replayed up to here.
     pub exact_from: Zxid,
     /// The last transaction up to the zxid in its name of which it has a trace.
     pub last_change: Zxid,
@@ -253,7 +253,7 @@ impl Body<'_> {
         Ok(buffer)
     }
 
-    /// Reads bytes into a buffer, or passes over them.
+    /// Reads bytes into a buffer, or skips them.
     fn bytes(&mut self, mut left: usize, mut buffer: Option<&mut Vec<u8>>) -> Result<(), Failure> {
         buffer.iter_mut().for_each(|buffer| buffer.clear());
         while left > 0 {

@@ -1,4 +1,4 @@
-//! The znodes of a scope, and what transactions do to them.
+//! A partial data tree for history queries, which replays transactions on the selected znodes only.
 //!
 //! Unlike a server's tree, this one may be incomplete: it then has only what the transactions so
 //! far have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is

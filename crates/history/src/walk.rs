@@ -1,7 +1,7 @@
 //! Reads the logs in order, each zxid once, and reports where transactions are missing.
 //!
-//! A start refuses such logs. Here they are normal: a member that got a snapshot from its leader
-//! has a hole, and a running server purges, appends and truncates while its logs are read.
+//! Startup recovery rejects such logs. Here they are normal: a member that got a snapshot from its
+//! leader has a hole, and a running server purges, appends and truncates while its logs are read.
 
 use crate::entry::{Cause, Gap, Moment};
 use crate::error::Error;
@@ -20,7 +20,7 @@ pub(crate) enum Step<'a> {
     Gap(Gap),
 }
 
-/// Whether a walk goes on.
+/// Whether a walk continues.
 pub(crate) type Flow = Result<ControlFlow<()>, Error>;
 
 struct Walk<'a, V> {
@@ -111,7 +111,7 @@ impl History<'_> {
 }
 
 impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
-    /// Returns whether the walk goes on.
+    /// Returns whether the walk continues.
     fn read_log(&mut self, log: &Log) -> io::Result<bool> {
         let history = self.history;
         let open = || LogFile::open_as(&history.disk, &history.source.logs, &log.name, log.zxid);

@@ -10,7 +10,7 @@ use crate::zone::Zone;
 
 /// The length of 400 years, after which dates and weekdays repeat.
 ///
-/// `jiff` ends at the year 9999, but a damaged log or a foreign server may hold any time, and Java
+/// `jiff` ends at the year 9999, but a corrupt log or a foreign server may hold any time, and Java
 /// prints them all. Such times are moved into its range by whole cycles.
 pub(crate) const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 

@@ -1,5 +1,5 @@
-//! Text files as editors save them. Notepad may begin UTF-8 with a byte order mark, and PowerShell
-//! writes UTF-16; Java reads neither.
+//! Detects the encoding of text files and decodes them. Notepad may begin UTF-8 with a byte order
+//! mark, and PowerShell writes UTF-16; Java reads neither.
 
 use crate::properties::is_utf16;
 use std::borrow::Cow;

@@ -1,4 +1,5 @@
-//! Credentials, and the contexts that are made with them.
+//! GSSAPI credentials from keytabs or ticket caches, and the security contexts that servers and
+//! clients establish with them.
 
 use crate::library::{
     Buffer, CallError, Calls, Handle, KeyValue, Library, MECHANISM, PRINCIPAL, SERVICE,
@@ -226,7 +227,7 @@ impl Initiator {
         let calls = self.library.open()?;
         let mut complaints = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
-            // Each time anew, so that tickets are renewed before they expire.
+            // Each time again, so that tickets are renewed before they expire.
             match source.acquire(&calls, name, needs_ticket || index + 1 < self.sources.len()) {
                 Ok(handle) => return Ok(Owned::new(self.library, handle, Kind::Credential)),
                 Err(complaint) => complaints.push(complaint.to_string()),

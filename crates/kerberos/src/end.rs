@@ -1,5 +1,5 @@
-//! Keeps threads out of the library while the process ends. The library's exit handlers destroy its
-//! locks, and a thread that uses them afterwards aborts the process.
+//! Keeps threads out of the GSSAPI library while the process exits. The library's exit handlers
+//! destroy its locks, and a thread that uses them afterwards aborts the process.
 
 use crate::KerberosError;
 use libc::{c_int, c_void, pthread_key_t};

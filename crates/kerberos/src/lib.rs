@@ -5,7 +5,7 @@
 //! results open contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
 //! `krb5.conf`, and [`Settings`] make it see what Java would. This crate needs `unsafe` to call it.
 //!
-//! A process may end at any time: threads that still use the library do not disturb it.
+//! A process may exit at any time: threads that still use the library do not disturb it.
 
 mod context;
 mod end;

@@ -1,9 +1,9 @@
-//! `krb5.conf` as Java reads it, written again as the system's library needs it.
+//! Rewrites a `krb5.conf` that Java accepts into one that MIT Kerberos reads the same way.
 //!
 //! Java's parser is more lenient than MIT's. It takes CR as a line end, an indented first section,
 //! titles in any case, single quotes, a relation behind a brace, and several KDCs in one line.
-//! MIT's library fails on these, or misses settings without a word. Lines that are none of this
-//! stay as they are, so whatever only the library knows keeps working.
+//! MIT's library fails on these, or silently ignores settings. Other lines stay as they are, so
+//! whatever only the library knows keeps working.
 
 use oxkeeper_java_text::saved;
 use std::path::{Path, PathBuf};

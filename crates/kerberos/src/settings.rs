@@ -1,8 +1,7 @@
-//! The JVM's properties for Kerberos, and how they reach the system's library.
+//! Applies Java's Kerberos system properties to the system's GSSAPI library.
 //!
-//! The library is configured only by the files that the environment variable `KRB5_CONFIG` lists.
-//! So what no file says in its words goes into a file in memory, which the list names by its
-//! descriptor.
+//! The library reads only the files listed in `KRB5_CONFIG`. Settings from properties are therefore
+//! written to an in-memory file, which is added to that list by its descriptor.
 
 use crate::Profile;
 use oxkeeper_base::unpoisoned;

@@ -1,4 +1,5 @@
-//! What a process needs in order to replace its program and keep its descriptors.
+//! System calls for a hot reload, in which the server executes a new binary and keeps its file
+//! descriptors.
 //!
 //! Without Linux's calls, [`memory_file`] and [`listen_for_callers`] fail with
 //! `ErrorKind::Unsupported`, and a server cannot be reloaded.
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 /// descriptors in `kept` stay open. It returns only if that fails, and has then changed nothing.
 ///
 /// `Command::exec` would not do: it restores the default for SIGPIPE even if it fails, and the
-/// other threads would go on with that.
+/// other threads would continue with that.
 pub fn replace_program(
     program: &Path,
     arguments: &[OsString],

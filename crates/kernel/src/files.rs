@@ -1,4 +1,5 @@
-//! Files: their holes, their cached pages, who has them open, and files in memory.
+//! Platform-specific file operations: sparse files, page cache control, finding who has a file
+//! open, and in-memory files.
 //!
 //! There is no function for durability, since [`File::sync_data`] and [`File::sync_all`] are right
 //! on every system. On macOS `fsync` leaves data in the drive's cache, and the standard library

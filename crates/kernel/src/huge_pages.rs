@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
 const REST: u32 = 2;
-/// After this many rounds all blocks are tried again: some may have been freed and allocated anew.
+/// After this many rounds all blocks are tried again: some may have been freed and allocated again.
 const ROUNDS: u32 = 300;
 
 /// Runs until the other end of the channel has been dropped. Returns at once on a system without

@@ -1,9 +1,9 @@
-//! What differs between systems, and the system calls that no library offers without `unsafe`.
+//! The platform layer: OS-specific code, and system calls for which no library has a safe wrapper.
 //!
 //! Each function exists on every Unix. Where it needs a call or a file that only Linux has, it does
 //! so under `cfg(linux_calls)`, and otherwise falls back to what POSIX offers, or says that it does
 //! not know. No code here is for macOS alone, so the feature `portable` runs on Linux all that a
-//! Mac would run. `docs/platforms.md` lists what the fallbacks lack.
+//! Mac would run. `docs/reference/platforms.md` lists what the fallbacks lack.
 
 pub mod exec;
 pub mod files;

@@ -1,5 +1,5 @@
-//! Advice to the system about this process's memory. All of it concerns speed or size only, so the
-//! fallbacks do nothing.
+//! Memory management hints to the operating system. They affect only speed and footprint, so the
+//! portable fallbacks do nothing.
 
 use std::io;
 use std::ops::Range;

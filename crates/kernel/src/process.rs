@@ -1,4 +1,4 @@
-//! What the system tells about this process and about others.
+//! Queries the operating system for information about this and other processes.
 
 use crate::{linux_file, linux_ids};
 use rustix::param::{clock_ticks_per_second, page_size};
@@ -38,7 +38,7 @@ fn bytes_in_statm(field: usize) -> Option<u64> {
 /// Returns whether this process ignores a signal, as SIGHUP under `nohup`.
 pub fn ignores(signal: libc::c_int) -> bool {
     let mut action = MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: without a new action the call only writes the present one. Zeros are a valid action.
+    // SAFETY: without a new action the call only writes the current one. Zeros are a valid action.
     unsafe {
         libc::sigaction(signal, std::ptr::null(), action.as_mut_ptr()) == 0
             && action.assume_init().sa_sigaction == libc::SIG_IGN

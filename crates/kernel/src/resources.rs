@@ -1,4 +1,4 @@
-//! How much this process has used of what the kernel limits: disks, descriptors and memory.
+//! Reads the usage and limits of disk space, file descriptors and memory, for health checks.
 
 use crate::linux_file;
 use rustix::io::Errno;

@@ -1,4 +1,4 @@
-//! Options and addresses of sockets that not every system has.
+//! Socket options and address types that are not portable.
 
 pub use calls::{
     SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent, round_trip,

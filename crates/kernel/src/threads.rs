@@ -1,4 +1,4 @@
-//! The threads of this process: what each of them does, and their priority.
+//! Lists this process's threads and their states for thread dumps, and sets thread priorities.
 
 use crate::process::{Stat, time_of};
 use crate::{linux_file, linux_ids};

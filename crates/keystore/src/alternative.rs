@@ -1,4 +1,5 @@
-//! A certificate's alternative name as its identity (`ssl.x509.clientCertIdType=SAN`).
+//! Derives a client's `x509` identity from a subject alternative name
+//! (`ssl.x509.clientCertIdType=SAN`).
 
 use crate::der::{self, Malformed, Reader};
 use crate::{Certificate, host, name};

@@ -160,8 +160,8 @@ impl Certificate {
     }
 
     /// Returns this certificate and its issuers among the others, as Java links those of a PKCS12
-    /// file. An authority keeps its name when it gets a new key, so key identifiers decide between
-    /// equal names.
+    /// file. A CA keeps its name when it gets a new key, so key identifiers decide between equal
+    /// names.
     pub(crate) fn chain(&self, others: &[Self]) -> Vec<Self> {
         let mut chain: Vec<Self> = Vec::new();
         let mut next = Some(self);

@@ -1,5 +1,4 @@
-//! Why a store cannot be used, with what to do about it. The caller adds the file's name and the
-//! option that names it.
+//! Key store and trust store errors, with remedies. The caller adds the file name and the option.
 
 use crate::StoreType;
 use crate::der::Malformed;

@@ -1,4 +1,4 @@
-//! The hosts that a certificate names, matched as ZooKeeper matches them.
+//! Hostname verification against a certificate, by ZooKeeper's rules.
 
 use crate::der::{self, Malformed, Reader};
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Private keys, brought into the one form that TLS takes.
+//! Converts private keys from their various encodings to the one that the `tls` crate loads.
 
 use crate::Certificate;
 use crate::der::{self, Malformed, Reader};

@@ -1,5 +1,4 @@
-//! Key and trust stores: what operators have made with keytool, OpenSSL and other programs, read
-//! from bytes.
+//! Parses key stores and trust stores in JKS, JCEKS, PKCS12, BCFKS and PEM format.
 //!
 //! Pure. [`read`] recognises the format by its first bytes, since Java does not mind a wrong
 //! extension either. Whether certificates are valid, and which files are read when, is for the
@@ -101,7 +100,7 @@ pub struct Contents {
     pub trusted: Vec<Certificate>,
     /// There is a password, and the key is not encrypted. Java refuses such PEM files.
     pub has_needless_password: bool,
-    /// What was passed over, one line each, for the log.
+    /// What was skipped, one line each, for the log.
     pub remarks: Vec<String>,
 }
 
@@ -112,7 +111,7 @@ pub struct KeyEntry {
     pub alias: String,
     /// The key.
     pub key: PrivateKey,
-    /// Its certificate, then those of the authorities. Empty if the store has none.
+    /// Its certificate, then those of the CAs. Empty if the store has none.
     pub chain: Vec<Certificate>,
 }
 
@@ -139,7 +138,7 @@ impl Found {
 }
 
 /// Reads a key store. The password opens the store and its keys, as in Java; empty means none. Keys
-/// that do not open are passed over if another one does.
+/// that do not open are skipped if another one does.
 ///
 /// `expected` is what an option or the file's name says. It only makes the error clearer: the bytes
 /// decide.

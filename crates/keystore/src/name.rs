@@ -1,4 +1,4 @@
-//! Names of certificates' subjects in Java's form, which ACLs of scheme `x509` hold.
+//! Formats distinguished names as Java does (RFC 2253), since `x509` ACLs contain that text.
 
 use crate::der::{self, Element, Malformed, Reader};
 use oxkeeper_proto::java_string;

@@ -1,4 +1,4 @@
-//! Encryption and checksums by password, in the forms that stores have had since 2000.
+//! Password-based decryption, key derivation and MACs for key stores, including legacy schemes.
 
 use crate::der::{self, Malformed, Reader};
 use crate::{StoreError, StoreType};

@@ -1,8 +1,8 @@
 //! PEM files: certificates and keys as text, in any order.
 //!
 //! ZooKeeper finds blocks with a regular expression and not by lines. So a block may begin
-//! anywhere, with any number of dashes and in any case, and whatever is no complete block is passed
-//! over.
+//! anywhere, with any number of dashes and in any case, and whatever is no complete block is
+//! skipped.
 
 use crate::pbe::{self, Failure, Password};
 use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};

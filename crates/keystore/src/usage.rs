@@ -1,4 +1,4 @@
-//! What certificates may be used for, as Java's TLS reads it.
+//! Interprets the key usage extensions of certificates as Java's TLS implementation does.
 
 use crate::der::{self, Malformed, Reader};
 

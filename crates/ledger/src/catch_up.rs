@@ -1,7 +1,7 @@
-//! Sends a learner what it lacks: the transactions after its last one if the log reaches back so
-//! far and is not too long, otherwise a snapshot of the running tree; then the transactions from
-//! the leader's memory. If the tree lags or may hold uncommitted transactions, a snapshot file and
-//! its log are sent instead.
+//! Syncs a learner with the leader (DIFF, TRUNC or SNAP). Sends the transactions after its last one
+//! if the log reaches back so far and is not too long, otherwise a snapshot of the running tree;
+//! then the transactions from the leader's memory. If the tree lags or may hold uncommitted
+//! transactions, a snapshot file and its log are sent instead.
 //!
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
 
@@ -243,7 +243,7 @@ fn plan_by_log(
             return Ok(None);
         }
     }
-    // `only-committed-is-served`: our log may go on beyond what is committed.
+    // `only-committed-is-served`: our log may continue beyond what is committed.
     let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else {
         return Ok(None);
     };
@@ -393,7 +393,7 @@ fn send_file(
             break;
         }
     }
-    // The body is sent already. If the file is damaged, the link is closed and the learner drops
+    // The body is sent already. If the file is corrupt, the link is closed and the learner drops
     // it.
     reader.finish()?;
     Ok(())

@@ -1,6 +1,6 @@
-//! The owner of a member's files. It appends transactions and carries out the steps of a change of
-//! role, each when everything before it is durable. After a failure the files are in doubt, and the
-//! process must end.
+//! Executes Zab's storage operations on an ensemble member: appends transactions, writes epochs,
+//! truncates the log and installs snapshots. Each step of a role change runs once everything before
+//! it is durable. After a failure the state of the files is unknown, and the process must exit.
 
 use crate::receive::Received;
 use crate::replay::{place, replay, write_whole};
@@ -228,7 +228,7 @@ impl Ledger {
     fn truncate(&mut self, to: Milestone, applied: Zxid) -> Result<Stepped, LedgerError> {
         let zxid = to.zxid;
         warn!("Truncating log to get in sync with the leader {zxid}");
-        // An open log would go on writing at its old offset, or into a file that is removed.
+        // An open log would continue writing at its old offset, or into a file that is removed.
         self.close_log()?;
         let outcome = self.store().truncate(to);
         match outcome {

@@ -13,7 +13,7 @@ const ANNOUNCEMENTS: usize = 16;
 /// Reads the body.
 ///
 /// # Errors
-/// The file cannot be read, or its body is damaged.
+/// The file cannot be read, or its body is corrupt.
 pub fn load(reader: &mut SnapshotReader, options: TreeOptions) -> Result<Tree, LoadError> {
     load_reporting(reader, options, &|| {})
 }

@@ -1,4 +1,5 @@
-//! The configuration of the ensemble in a member's history.
+//! Reconciles the ensemble configuration in `/zookeeper/config` with the dynamic configuration
+//! files. They can disagree after a crash during a reconfig, or if the data was restored or copied.
 
 use log::warn;
 use oxkeeper_proto::{Zxid, path};
@@ -70,8 +71,8 @@ fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
     version <= tree.last_zxid().0 || version <= epoch << 32
 }
 
-/// Writes the configuration in force into `/zookeeper/config`, unless the tree has a later one of
-/// the same ensemble.
+/// Writes the active configuration into `/zookeeper/config`, unless the tree has a later one of the
+/// same ensemble.
 pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
     let (text, version) = (in_force.to_text(), Zxid(in_force.version.cast_signed()));
     match config_in(tree).filter(|in_tree| !is_same_ensemble(me, in_force, in_tree)) {

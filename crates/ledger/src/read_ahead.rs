@@ -1,4 +1,4 @@
-//! Reads the records of a log for those who apply them.
+//! Reads transaction log records in batches, ahead of the replay that applies them to the tree.
 
 use crate::ledger::LedgerError;
 use oxkeeper_proto::Zxid;

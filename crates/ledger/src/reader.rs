@@ -1,4 +1,5 @@
-//! Reads a link: packets, and the raw body of a snapshot behind the packet that announces it.
+//! Splits the input of a quorum connection into packets. The unframed snapshot that follows a SNAP
+//! packet is streamed to a file.
 
 use crate::receive::{Received, SnapshotReceiver};
 use bytes::BytesMut;

@@ -1,4 +1,5 @@
-//! Receives a leader's snapshot into a staged file, which no server reads.
+//! Receives a leader's snapshot into a staging file. Recovery ignores that file, so an interrupted
+//! transfer leaves the old data intact.
 
 use log::info;
 use oxkeeper_proto::Zxid;

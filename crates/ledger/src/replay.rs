@@ -43,7 +43,8 @@ pub fn replay(
 pub struct Stop {
     /// Its last transaction.
     pub at: Milestone,
-    /// Whether the log may go on behind it. Only a member learns later what becomes of that part.
+    /// Whether the log may continue behind it. Only a member learns later what becomes of that
+    /// part.
     pub may_have_tail: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Reads from its files what a member may claim when it starts.
+//! Reads the epochs and history that a server may claim in elections after startup, and warns if
+//! its files show data loss.
 
 use log::warn;
 use oxkeeper_proto::{Begins, Standing};
@@ -12,7 +13,7 @@ use oxkeeper_zab::{Durable, Sid};
 /// (`newcomer-waits`). The file `initialize` has the same effect.
 ///
 /// # Errors
-/// When an epoch file is damaged or cannot be written.
+/// When an epoch file is corrupt or cannot be written.
 pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damaged> {
     let (found, logged) = (store.found(), store.logged());
     let epochs =

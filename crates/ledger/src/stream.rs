@@ -38,7 +38,7 @@ pub struct SnapshotStream {
 }
 
 impl SnapshotStream {
-    /// Streams the present state of a tree. Spills to the store once the tree has saved more than
+    /// Streams the current state of a tree. Spills to the store once the tree has saved more than
     /// `max_saved_bytes` for this stream.
     pub fn begin(
         tree: Arc<impl SharedTree + 'static>,

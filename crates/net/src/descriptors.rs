@@ -1,10 +1,11 @@
-//! This process's descriptors: the kernel's table of them, and the reserve that connections leave.
+//! Reserves file descriptors, so that a flood of connections cannot keep the server from opening
+//! data files or quorum connections.
 //!
 //! The kernel gives a new socket the lowest free number. So that number tells how many descriptors
 //! are in use at least, and a port that closes each socket above a bound leaves all higher numbers
 //! to others. Nothing has to be counted, and a limit that is changed from outside counts at once.
 //!
-//! | numbers | clients | four-letter words | strangers on a port for HTTP or for servers |
+//! | numbers | clients | four-letter commands | unidentified HTTP and quorum connections |
 //! |---|---|---|---|
 //! | below the reserve | yes | yes | up to an eighth of the limit |
 //! | first half of the reserve | no | yes | up to a sixteenth of the reserve |
@@ -57,7 +58,7 @@ impl DescriptorSupply {
         self.left > self.reserve
     }
 
-    /// Whether it may stay open for a four-letter word whose answer may be long.
+    /// Whether it may stay open for a four-letter command whose answer may be long.
     pub fn admits_long_word(self) -> bool {
         self.left > self.reserve / 2
     }

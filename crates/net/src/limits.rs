@@ -1,4 +1,4 @@
-//! Limits on the number of connections, for each address and in all.
+//! Connection limits per client address and in total (`maxClientCnxns`, `maxCnxns`).
 
 use oxkeeper_base::unpoisoned;
 use std::collections::HashMap;

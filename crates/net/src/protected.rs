@@ -1,4 +1,4 @@
-//! The stage of a [`Stream`](crate::Stream) that encrypts: TLS, once its handshake is over.
+//! The encryption layer of a [`Stream`](crate::Stream), used after the TLS handshake.
 //!
 //! Received bytes are decrypted where the caller wants them. What cannot be passed on yet is kept:
 //! an incomplete record, plaintext that does not fit a small buffer, and encrypted bytes that the
@@ -147,9 +147,9 @@ impl Protected {
         self.sealed.len() - self.sent
     }
 
-    /// Encrypts data and sends them. After `WouldBlock` the caller must go on with the same bytes:
-    /// the next call that succeeds returns the number of those that were encrypted before, however
-    /// many it is given.
+    /// Encrypts data and sends them. After `WouldBlock` the caller must continue with the same
+    /// bytes: the next call that succeeds returns the number of those that were encrypted before,
+    /// however many it is given.
     pub fn write(&mut self, socket: &mut impl Write, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let is_new = self.promised == 0;
         if is_new {

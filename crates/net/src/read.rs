@@ -1,8 +1,8 @@
-//! Splits the input of a connection into frames, each behind its length.
+//! Splits the input of a connection into length-prefixed frames.
 //!
 //! All connections of a reactor are read into one buffer, and complete frames are passed on without
-//! a copy. A connection keeps only the bytes of an incomplete frame, or those behind a stop. A
-//! length that was only announced allocates nothing.
+//! a copy. A connection keeps only the bytes of an incomplete frame, or those left when the caller
+//! pauses. A length that was only announced allocates nothing.
 
 use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
@@ -102,11 +102,11 @@ impl ReadBuffer {
     }
 
     /// Reads the socket and calls `each` for every complete frame, without its length. Frames
-    /// behind an earlier stop come first. `Break` stops behind the present frame.
+    /// behind an earlier stop come first. `Break` stops behind the current frame.
     ///
     /// `shared` is scratch memory of 64 KiB or more, and `max_frame` the limit for a frame.
     /// `peer_closed` must be true after an event with `is_read_closed`: a short read does not show
-    /// the end of the stream, so reading goes on then.
+    /// the end of the stream, so reading continues then.
     pub fn read_frames(
         &mut self,
         stream: &mut impl Read,

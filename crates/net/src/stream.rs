@@ -1,4 +1,4 @@
-//! A nonblocking connection. What encrypts it is a stage between the socket and the caller.
+//! A nonblocking connection, with an optional TLS layer between the socket and the caller.
 
 use crate::protected::{Protected, Protection};
 use mio::event::Source;

@@ -21,7 +21,7 @@ pub fn set_seed(seed: u64) {
     SEED.store(seed | 1, std::sync::atomic::Ordering::Relaxed);
 }
 
-/// Returns the present seed.
+/// Returns the current seed.
 pub fn seed() -> u64 {
     SEED.load(std::sync::atomic::Ordering::Relaxed)
 }

@@ -1,5 +1,5 @@
-//! Inquiries: an operator's questions about clients, asked on the port for clients so that its TLS
-//! and logins apply.
+//! The wire format of admin requests about clients (*inquiries*). They use the client port, so that
+//! its TLS and authentication apply.
 //!
 //! An inquiry is a `whoAmI` request with a body: [`MARK`], then a JSON object. The reply has the
 //! same form. An operation of our own would make other servers close the connection, whereas they

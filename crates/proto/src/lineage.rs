@@ -1,5 +1,5 @@
-//! Tells histories apart by fingerprints of their transactions, and describes what a member may
-//! have forgotten.
+//! Transaction fingerprints that detect diverged histories, and the types that describe whether a
+//! server may have lost data.
 //!
 //! No epoch has two leaders, so within one ensemble a zxid identifies a transaction and everything
 //! before it. That stops being true when an operator restores a backup, or copies a directory from

@@ -1,5 +1,5 @@
-//! Reads a lock from the names of its znodes, as the recipes of Curator, kazoo, Hive, the Go client
-//! and ZooKeeper's own examples do.
+//! Derives the holders and waiters of a distributed lock from the names of its znodes, following
+//! the lock recipes of Curator, kazoo, Hive, the Go client and ZooKeeper's examples.
 //!
 //! Their names begin with a random part and end with the sequence number, so the order of the names
 //! says nothing: `_c_6f1d...-lock-0000000007`, `9b2e...__lock__0000000008`.

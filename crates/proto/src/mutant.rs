@@ -1,4 +1,5 @@
-//! Bugs of the past that can be put back, one at a time, to see whether the simulator finds them.
+//! Mutation testing: switches that reintroduce known bugs, one at a time, to check that the
+//! simulator detects them.
 //!
 //! A mutant is the smallest change that brings its bug back. It stands beside the rule that keeps
 //! the bug out, as one use of [`mutant!`](crate::mutant!), and a reader of that rule can ignore it.
@@ -69,7 +70,7 @@ pub enum Mutant {
     OwnLogNotAwaited,
     /// A follower acknowledges before its log is durable.
     LogNotAwaited,
-    /// A member goes on after the last counter of its epoch.
+    /// A member continues after the last counter of its epoch.
     CounterRunsOver,
     /// The end of a session overlooks ephemerals that are on their way.
     PendingEphemeralsOverlooked,
@@ -79,7 +80,7 @@ pub enum Mutant {
     FedUncommitted,
     /// A leader answers a sync without having a quorum confirm that it leads.
     SyncNotConfirmed,
-    /// A TTL node or container that was found due is reaped though it was set or made anew since.
+    /// A TTL node or container that was found due is reaped though it was set or made again since.
     DueNotAskedAgain,
     /// A new member's promise counts whoever is missing (`newcomer-waits`).
     NewcomerCounts,
@@ -118,7 +119,7 @@ pub enum Mutant {
     /// What a client wrote before it left for another server is carried out behind what it has
     /// written there.
     StrayedClientWrites,
-    /// Only what comes in on a link is a sign of life, although data and work delay it there.
+    /// Only what comes in on a link is a heartbeat, although data and work delay it there.
     BeatsQueue,
     /// A leader grants a fresh lease although no quorum has confirmed it lately.
     GrantWithoutQuorum,
@@ -128,7 +129,7 @@ pub enum Mutant {
     ServedWithoutLease,
     /// A member answers clients until it closes their connections.
     AnsweredUntilClose,
-    /// A leader whose links are closed goes on until its next check.
+    /// A leader whose links are closed continues until its next check.
     LeadsWithoutLinks,
     /// Clients wait at a member that reaches no quorum.
     WaitsWithoutProspect,

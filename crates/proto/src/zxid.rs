@@ -1,4 +1,4 @@
-//! Numbers of transactions: an epoch in the high and a counter in the low 32 bits.
+//! Transaction ids (zxids): an epoch in the high 32 bits and a counter in the low 32 bits.
 
 use std::fmt;
 

@@ -1,8 +1,10 @@
-//! Applies committed transactions to the tree, and puts their events and replies into the inboxes
-//! of the fronts.
+//! Applies committed transactions to the data tree, like ZooKeeper's `FinalRequestProcessor`. The
+//! resulting watch events and replies are queued in the inboxes of the fronts, which own the client
+//! connections.
 //!
-//! The caller holds the tree's write lock. Reads that a client has submitted between two writes run
-//! here, between these two. The front submits only reads with short replies (`flow/pipeline.rs`).
+//! The caller holds the tree's write lock. A read that a client pipelined between two writes must
+//! see the first and not the second, so it runs here too. Fronts submit only reads with short
+//! replies (`flow/pipeline.rs`).
 
 mod keeper;
 mod watching;
@@ -37,11 +39,11 @@ pub struct Origin {
     pub op: OpCode,
     /// Reads that the client has submitted before it and after the previous write.
     pub before: Vec<Parked>,
-    /// When the request arrived, milliseconds of the monotonic clock.
+    /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
-    /// Body of a write whose reply cannot be made of the transaction alone: one of Keeper's
-    /// dialect, or a multi that was rewritten for an older ZooKeeper. In a box, since other
-    /// requests have none.
+    /// The request body, if the reply cannot be built from the transaction alone: a ClickHouse
+    /// Keeper write, or a multi that was rewritten for an older ZooKeeper. Boxed because it is
+    /// rare.
     pub request: Option<Box<Bytes>>,
 }
 
@@ -54,12 +56,12 @@ pub enum Outcome {
         zxid: Zxid,
         /// Its bytes.
         payload: Bytes,
-        /// What this server knows of it since it has proposed it.
+        /// Lookups and digests cached from preparing it, if this server proposed it.
         plan: Option<Plan>,
     },
     /// A request is answered without a transaction.
     Answer(ErrorCode),
-    /// A write is answered that was refused before it was ordered. The answer carries no zxid.
+    /// Answers a write that the eager ACL check rejected. The reply carries no zxid.
     Refusal(ErrorCode),
     /// `/zookeeper/config` is set without a transaction, unless it shows a later configuration.
     Config {
@@ -76,8 +78,8 @@ pub enum Outcome {
         /// New connection of the client.
         connection: ConnId,
     },
-    /// Clients are let in that have waited for a leader: the tree shows what they may have seen
-    /// elsewhere.
+    /// Admits the clients that waited for a leader. The tree now has everything that they may have
+    /// seen on other servers.
     LetIn,
     /// A `sync` is answered.
     Synced {
@@ -106,23 +108,23 @@ pub struct Effects {
     pub digest_mismatches: Vec<DigestMismatch>,
 }
 
-/// Lists of watchers that later events of a batch may share: that of a node and that of its parent,
-/// for each of a few fronts.
+/// Number of watcher lists cached for reuse within a batch: a znode's and its parent's, for each of
+/// a few fronts.
 const RECENT_LISTS: usize = 16;
 
-/// The fronts while a batch is applied. Only what the batch concerns is locked.
+/// Access to the fronts while a batch is applied. Locks only those that the batch affects.
 struct Fronts<'a> {
     shared: &'a [Arc<FrontShared>],
     watching: Watching<'a>,
-    /// The front that has got an item last, with its inbox.
+    /// The most recently used front and its locked inbox.
     inbox: Option<(usize, MutexGuard<'a, Inbox>)>,
     /// Fronts with new items, one bit each.
     touched: u64,
     /// The lists of watchers of the last events.
     recent: Vec<Arc<[u32]>>,
-    /// Session that the present transaction closes.
+    /// Session that the current transaction closes.
     closing: Option<SessionId>,
-    /// Answer to the present transaction, if that is carried out as planned.
+    /// The reply to the current transaction, if that is applied from a [`Plan`].
     answer: Option<Answer>,
     meter: &'a mut dyn Meter,
 }
@@ -206,7 +208,7 @@ fn share_watchers(recent: &mut Vec<Arc<[u32]>>, watchers: &[u32]) -> Arc<[u32]> 
 /// Applies commits in order.
 ///
 /// # Panics
-/// A payload is no transaction, although this program has encoded or checked each one.
+/// If a payload cannot be decoded. This server has encoded or validated each one.
 pub fn apply(
     tree: &mut Tree,
     fronts: &[Arc<FrontShared>],
@@ -283,7 +285,7 @@ pub fn apply(
     effects
 }
 
-/// Applies a transaction as planned, or else in full.
+/// Applies a transaction from its [`Plan`] if possible, and otherwise with all lookups and checks.
 fn apply_txn(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
@@ -348,7 +350,7 @@ fn apply_in_full(
         note_writes(fronts.meter, &txn.txn, parts.clone());
     }
     let Some(origin) = origin else { return };
-    // A write of Keeper's that has failed is answered like one of ZooKeeper's.
+    // A failed ClickHouse Keeper write gets an ordinary ZooKeeper error reply.
     if origin.op.is_keepers()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
@@ -385,7 +387,7 @@ impl Fronts<'_> {
         &mut self.inbox(front).bytes
     }
 
-    /// Passes a reply on that was written from `start` on.
+    /// Queues the reply that begins at offset `start` of the inbox buffer.
     #[inline]
     fn add_reply(&mut self, origin: &Origin, zxid: i64, start: usize) {
         let front = origin.connection.front;
@@ -446,7 +448,7 @@ fn run_parked(
     let (mut gaps, near) = (Vec::new(), RefCell::default());
     for parked in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
-            // The next connection with this slot would get its watches.
+            // The connection is closed. A watch set now would leak to the next user of its slot.
             break;
         }
         *touched |= 1 << index;

@@ -1,5 +1,5 @@
-//! Makes the lines of the audit log from requests and their replies, in the front of the
-//! connection. The server writes them.
+//! Builds audit log entries (`audit.enable`) by pairing each write with its reply. This runs in the
+//! front that owns the connection; the server formats and writes the entries.
 
 mod keeper;
 
@@ -61,12 +61,12 @@ struct Waiting {
     peer: IpAddr,
     op: OpCode,
     body: Vec<u8>,
-    /// The transaction of a write of Keeper's dialect that has succeeded.
+    /// The transaction of a write of the ClickHouse Keeper dialect that has succeeded.
     payload: Option<Bytes>,
 }
 
 impl Auditor {
-    /// Notes a write that goes to the core.
+    /// Records a write that goes to the core.
     pub(crate) fn submitted(
         &mut self,
         connection: ConnId,
@@ -82,7 +82,7 @@ impl Auditor {
         self.waiting.entry(connection).or_default().push_back(waiting);
     }
 
-    /// Notes the transaction of the connection's oldest write, whose reply comes next.
+    /// Records the transaction of the connection's oldest write, whose reply comes next.
     pub(crate) fn logged(&mut self, connection: ConnId, payload: Bytes) {
         if let Some(write) = self.waiting.get_mut(&connection).and_then(VecDeque::front_mut) {
             write.payload = Some(payload);

@@ -1,4 +1,5 @@
-//! Copies short pieces of bytes into shared blocks, which costs less than an allocation for each.
+//! A bump allocator for request bodies and transactions. Copying short byte strings into shared,
+//! reference-counted blocks is cheaper than allocating each one.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,12 +1,12 @@
-//! The commits that wait to be applied. They leave in slices, so that the tree is never held for
-//! long, however much was committed at once.
+//! The queue of commits that wait to be applied. They are taken in batches of bounded work
+//! (*slices*), so that a burst of commits cannot hold the tree's write lock for long.
 
 use crate::apply::{Commit, Outcome};
 use oxkeeper_proto::{OpCode, SessionId, txn};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
-/// So many bytes of a write take as long as one znode.
+/// Applying this many bytes costs about as much as changing one znode.
 pub(crate) const BYTES_PER_ZNODE: usize = 2048;
 
 /// Commits in their order.
@@ -19,7 +19,7 @@ impl Commits {
         self.0.is_empty()
     }
 
-    /// Takes new commits, and leaves memory for the next ones.
+    /// Moves the commits out of `new`, leaving it an allocation to reuse.
     #[inline]
     pub fn append(&mut self, new: &mut Vec<Commit>) {
         if self.0.is_empty() { self.swap(new) } else { self.0.extend(new.drain(..)) }
@@ -46,7 +46,7 @@ impl Commits {
         *other = own.into();
     }
 
-    /// Frees the room that a burst has left.
+    /// Frees the spare capacity that a burst has left.
     pub fn shrink(&mut self) {
         self.0.shrink_to_fit();
     }
@@ -57,7 +57,7 @@ impl Commits {
 fn weight(tree: &Tree, commit: &Commit) -> usize {
     let own = 1 + commit.origin.as_ref().map_or(0, |origin| origin.before.len());
     let Outcome::Txn { payload, .. } = &commit.outcome else { return own };
-    // The header begins with the session and ends with the type. A multi goes on with its length.
+    // The header begins with the session and ends with the type. A multi continues with its length.
     let Some(head) = payload.first_chunk::<{ txn::HEADER_LENGTH + 4 }>() else {
         return own + payload.first_chunk().map_or(0, |id| ephemerals(tree, id));
     };

@@ -1,5 +1,5 @@
-//! Carries out the outputs of the core: the boundary between the pure crates and a process with
-//! threads, sockets and files.
+//! The trait that executes the core's outputs. It is the boundary between the deterministic state
+//! machines and real or simulated threads, sockets and files.
 
 use crate::apply::Commit;
 use crate::core::{Core, Output};
@@ -8,9 +8,8 @@ use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::{ConfigStep, DiskStep, PeerStep};
 
-/// A process around a [`Core`]: a server or a simulated one. Each method carries out one
-/// [`Output`]. None may wait for a disk or a socket: slow work goes into a queue, in the order of
-/// the calls.
+/// A process around a [`Core`]: a server or a simulated one. Each method executes one [`Output`].
+/// None may wait for a disk or a socket: slow work goes into a queue, in the order of the calls.
 pub trait Effects {
     /// The core that produces the outputs.
     fn core(&mut self) -> &mut Core;
@@ -39,7 +38,7 @@ pub trait Effects {
     /// See [`Output::CatchUp`].
     fn catch_up(&mut self);
 
-    /// Carries out all outputs. Call this before the next input of the core.
+    /// Executes all outputs. Call this before the next input of the core.
     fn carry_out(&mut self) {
         while let Some(output) = self.core().poll() {
             match output {

@@ -1,4 +1,5 @@
-//! Encodes frames for clients: a length, a reply header and a record.
+//! Encodes replies and watch events in ZooKeeper's client protocol: a length prefix, a reply header
+//! and a record. Large shared payloads can be left out as a [`Gap`] and sent without a copy.
 
 use oxkeeper_proto::code::STATE_SYNC_CONNECTED;
 use oxkeeper_proto::records::WatcherEvent;

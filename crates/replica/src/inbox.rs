@@ -1,5 +1,6 @@
-//! The inbox of a front: events, replies and notices for its connections, in the order in which
-//! clients must see them.
+//! The queue through which other threads reach a front, the owner of one I/O thread's client
+//! connections. Replies, watch events and control messages share it, so that clients see them in
+//! commit order.
 
 use crate::frame::Gap;
 use crate::request::ConnId;
@@ -18,7 +19,8 @@ pub enum Service {
     None,
     /// No clients yet: new ones wait for a leader.
     Waiting,
-    /// Clients of the last leader's time, whose reads go on. New ones wait for the next leader.
+    /// Clients that stay connected during an election. They can read; new clients wait for the
+    /// leader.
     Kept,
     /// Clients that accept a read-only server.
     ReadOnly,
@@ -35,7 +37,7 @@ pub enum Excess {
     Frame,
 }
 
-/// Something for a front to do.
+/// A message for a front.
 #[derive(Debug)]
 pub enum Item {
     /// Send a reply.
@@ -67,14 +69,16 @@ pub enum Item {
         /// The limit.
         excess: Excess,
     },
-    /// Note the transaction of a write of Keeper's dialect for the audit log. Its reply follows.
+    /// Note the transaction of a write of the ClickHouse Keeper dialect for the audit log. Its
+    /// reply follows.
     Logged {
         /// Connection of the client.
         connection: ConnId,
         /// The transaction.
         payload: bytes::Bytes,
     },
-    /// Close the connections that speak Keeper's dialect: a znode has taken the place of its flags.
+    /// Close the connections that use ClickHouse Keeper extensions: a real znode now shadows the
+    /// feature flags.
     RealFlags,
     /// Answer a connect request.
     Session {
@@ -84,8 +88,7 @@ pub enum Item {
         session: SessionId,
         /// Negotiated timeout, milliseconds; 0 without a session.
         timeout_ms: i32,
-        /// When a new session was requested, milliseconds of the monotonic clock; `None` for a
-        /// resumed one.
+        /// When a new session was requested, in monotonic milliseconds; `None` for a resumed one.
         created_ms: Option<u64>,
         /// Whether reads have to wait for [`Item::EarlierWritesApplied`], since earlier writes of
         /// the session are not applied yet.
@@ -97,7 +100,7 @@ pub enum Item {
         /// Connection of the client.
         connection: ConnId,
     },
-    /// Let clients in that have waited for a leader.
+    /// Admit the clients that have waited for a leader.
     LetIn,
     /// Answer with [`Input::StillOpen`](crate::core::Input::StillOpen) if the client is still
     /// connected.
@@ -129,7 +132,7 @@ pub struct Answered {
     pub op: OpCode,
     /// zxid of the reply.
     pub zxid: i64,
-    /// When the request arrived, milliseconds of the monotonic clock.
+    /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
     /// Whether the core has handled the request, not the front.
     pub write: bool,
@@ -143,7 +146,7 @@ pub struct Inbox {
     pub items: Vec<Item>,
     /// Frames of the replies.
     pub bytes: Vec<u8>,
-    /// What replies to reads have left out of them, in order.
+    /// The shared payloads that read replies have left out of `bytes`, in order.
     pub gaps: VecDeque<Gap>,
 }
 
@@ -233,7 +236,7 @@ impl FrontShared {
     }
 }
 
-/// Watches that may be changed. Notes at the end whether there are any.
+/// Watches that may be changed. Records at the end whether there are any.
 pub(crate) struct ChangingWatches<'a> {
     is_watched: &'a AtomicBool,
     watches: MutexGuard<'a, Watches>,

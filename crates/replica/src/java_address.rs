@@ -1,4 +1,4 @@
-//! Prints addresses as Java does, for tools that parse log lines and four-letter words.
+//! Prints addresses as Java does, for tools that parse log lines and four-letter commands.
 
 use core::net::{IpAddr, SocketAddr};
 use std::fmt;

@@ -1,4 +1,5 @@
-//! ClickHouse Keeper's dialect of the protocol (`oxkeeper.clickhouse.enabled`).
+//! ClickHouse Keeper's extensions to the ZooKeeper protocol, called its *dialect* here
+//! (`oxkeeper.clickhouse.enabled`).
 //!
 //! ClickHouse reads the znode [`FLAGS_PATH`] when it connects. The front answers that read itself
 //! and *marks* the connection with the flags of its answer. Only a marked connection speaks the
@@ -16,7 +17,7 @@
 //! | `request::keeper` | decodes writes, and recognises their transactions |
 //! | `prepare::keeper`, `prepare::subtree` | make plain transactions of writes |
 //! | `apply::keeper`, `audit::keeper` | make replies and audit lines of these transactions |
-//! | `core::keeper` | what the leader can carry out |
+//! | `core::keeper` | what the leader can execute |
 //!
 //! `docs/internals/requests.md` has the invariants.
 
@@ -41,7 +42,7 @@ pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
     MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
 }
 
-/// Whether a server speaks the dialect, and what its leader can carry out. The core writes it, and
+/// Whether a server speaks the dialect, and what its leader can execute. The core writes it, and
 /// the fronts read it when a client asks for the flags.
 #[derive(Debug, Default)]
 pub struct Dialect {
@@ -56,7 +57,7 @@ pub struct Dialect {
 pub struct Offer {
     /// The flags.
     pub features: Features,
-    /// Why these are not all.
+    /// Why some flags are missing.
     pub hindrance: Option<Hindrance>,
 }
 
@@ -103,7 +104,7 @@ impl Dialect {
         Offer { features, hindrance }
     }
 
-    /// Returns the flags that can be kept as far as the leader decides.
+    /// Returns the flags that are available under the current leader.
     pub(crate) fn under_leader(&self) -> Features {
         Features::READS | self.of_leader().unwrap_or_default() & Features::WRITES
     }

@@ -1,9 +1,11 @@
-//! Requests and sessions: a whole server as two deterministic state machines.
+//! Request processing and sessions of a ZooKeeper server, as two deterministic state machines
+//! without I/O. The real server and the simulator run the same code.
 //!
-//! - [`front::Front`], one for each reactor, has the connections. It answers reads from the
-//!   committed tree, submits writes to the core, and keeps the replies of each connection in order.
-//! - [`core::Core`] orders writes, has the sessions, and contains the peer that elects leaders and
-//!   commits transactions.
+//! - [`front::Front`], one per I/O thread (*reactor*), owns the client connections. It answers
+//!   reads from the committed tree, submits writes to the core, and keeps the replies of each
+//!   connection in order.
+//! - [`core::Core`] orders writes, tracks sessions, and contains the Zab peer that elects leaders
+//!   and commits transactions.
 //!
 //! [`apply::apply`] connects them: it applies committed transactions to the tree, and puts their
 //! events and replies into the inboxes of the fronts. The server has the threads, sockets and

@@ -214,9 +214,9 @@ impl Limits {
         Some(load)
     }
 
-    /// Adds to the load of a write what the identities of its connection make of it. They are
-    /// forwarded with it, and take the place of each `auth` in its ACLs, so a request of a few
-    /// bytes can occupy megabytes.
+    /// Adds the size of the connection's identities to the load of a write. They are forwarded with
+    /// it, and take the place of each `auth` in its ACLs, so a request of a few bytes can occupy
+    /// megabytes.
     #[inline]
     pub(crate) fn add_identities(
         &self,
@@ -226,7 +226,7 @@ impl Limits {
         identities: &[Identity],
     ) {
         const AUTH: &[u8] = b"\0\0\0\x04auth";
-        // Every connection has its address.
+        // A single identity is the `ip` one, which every connection has.
         if identities.len() < 2 {
             return;
         }
@@ -249,7 +249,7 @@ impl Limits {
         }
     }
 
-    /// Removes a request from the budgets: it was answered, or its connection has ended.
+    /// Removes a request from the budgets: it was answered, or its connection has closed.
     pub(crate) fn release(&self, load: Load) {
         if load.large != 0 {
             self.large.fetch_sub(load.large, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! Collects what reads and commits report to the metrics. The server has the names of the metrics
-//! and their registry.
+//! Collects metrics from reads and commits: bytes per namespace, and a sample of paths for finding
+//! the busiest znodes. The server drains these buffers into its metrics registry.
 
 use oxkeeper_proto::txn::{Outline, Outlines, Txn};
 use oxkeeper_proto::{EventType, SessionId, Zxid, java_string};
@@ -12,7 +12,7 @@ pub trait Meter {
     /// A write with `bytes` of data was applied at this path.
     fn written(&mut self, _path: &str, _bytes: usize) {}
 
-    /// Does the same as [`Meter::written`], with the path as the transaction has it.
+    /// Like [`Meter::written`], with the path as the transaction has it.
     fn written_encoded(&mut self, path: &[u8], bytes: usize) {
         self.written(&java_string::decode(path), bytes);
     }
@@ -23,7 +23,7 @@ pub trait Meter {
     /// An ephemeral node was deleted with its session.
     fn ephemeral_gone(&mut self, _session: SessionId, _path: &str) {}
 
-    /// The batch has created and deleted so many nodes with a time to live.
+    /// The batch has created and deleted this many nodes with a time to live.
     fn ttl_nodes(&mut self, _created: u64, _deleted: u64) {}
 
     /// A change has notified `watchers` of this kind of event.
@@ -58,7 +58,7 @@ pub struct PathLog {
     entries: Vec<(u32, PathUse, u32)>,
 }
 
-/// Longer paths are cut off.
+/// Longer paths are truncated.
 const LONGEST_PATH_BYTES: usize = 512;
 
 impl PathLog {
@@ -171,8 +171,8 @@ struct Run {
 }
 
 impl NamespaceLog {
-    /// Notes a request with this path and so many further bytes. As in Java, the length of the path
-    /// counts, too.
+    /// Records a request with this path and so many further bytes. As in Java, the length of the
+    /// path counts, too.
     #[inline]
     pub fn note(&mut self, path: &[u8], bytes: u64) {
         let length = if java_string::is_ascii(path) {

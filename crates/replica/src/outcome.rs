@@ -1,4 +1,6 @@
-//! Compares the request of a client with a transaction.
+//! Checks whether a committed transaction can be the result of a given request. Session and cxid
+//! alone are ambiguous after a reconnect, so the operation, path and data are compared too
+//! (`own-answer`).
 
 use crate::request::{MultiRequest, WriteRequest, read_multi};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};

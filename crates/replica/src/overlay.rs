@@ -1,5 +1,5 @@
-//! Changes that are proposed but not applied yet. Together with the tree they are the state that
-//! the next write is checked against.
+//! The changes that are proposed but not yet applied, like ZooKeeper's `outstandingChanges`. The
+//! leader validates each write against the tree with this overlay on top.
 //!
 //! The changes are in a queue, in their order. The newest of a node is found by a hash table whose
 //! chains run through the queue from newer to older changes. An applied change leaves the queue at
@@ -54,7 +54,8 @@ pub struct Record {
     /// Number of its children.
     pub child_count: i32,
     /// Number of the next sequential child. It equals the `cversion` of the Stat, until that one
-    /// has reached its maximum: this one then goes on counting within the transaction, as in Java.
+    /// has reached its maximum: this one then continues counting within the transaction, as in
+    /// Java.
     pub next_child: i32,
     /// Its ACL, if that is pending. Otherwise the tree has it, see [`Record::acl`].
     pub new_acl: Option<AclList>,
@@ -95,8 +96,7 @@ impl Record {
         }
     }
 
-    /// Returns whether the ACL is the usual one, which allows everything to everybody. `false` says
-    /// nothing.
+    /// Returns true if the ACL is known to be `OPEN_ACL_UNSAFE`. `false` is inconclusive.
     #[inline(always)]
     pub fn is_open(&self, tree: &Tree) -> bool {
         match (&self.new_acl, self.node) {
@@ -176,7 +176,7 @@ pub struct Overlay {
     hasher: Seeded,
     /// Number of changes that are found by path.
     named: usize,
-    /// The paths of these, one behind the other.
+    /// Their paths, concatenated.
     names: String,
     /// Length of the paths that were removed in front of them.
     names_start: u64,
@@ -189,13 +189,13 @@ pub struct Overlay {
     /// The changes before this one are in [`Overlay::children`].
     indexed: u64,
     digest: u64,
-    /// Digest before the present transaction.
+    /// Digest before the current transaction.
     digest_before: u64,
-    /// The present transaction.
+    /// The current transaction.
     zxid: Zxid,
     /// Number of its first change.
     begin: u64,
-    /// What is known of its parts, as far as [`Tree::carry_out`] handles such ones.
+    /// The cached lookups and digests of its operations, for [`Tree::carry_out`].
     pub known: Vec<Known>,
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
@@ -204,9 +204,9 @@ pub struct Overlay {
     pub searched: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
-    /// Why the present write was refused, if ZooKeeper would have carried it out.
+    /// Why the current write was refused, if ZooKeeper would have carried it out.
     pub(crate) refusal: Option<Reason>,
-    /// Ephemeral nodes of other sessions that the present transaction deletes: the session, and the
+    /// Ephemeral nodes of other sessions that the current transaction deletes: the session, and the
     /// bytes that its budget regains.
     pub freed: Vec<(SessionId, usize)>,
     /// The parent of the node that was taken from the tree last.
@@ -254,7 +254,7 @@ impl Overlay {
         self.digest
     }
 
-    /// Returns the plan of the present transaction, if all its parts are in [`Overlay::known`].
+    /// Returns the plan of the current transaction, if all its parts are in [`Overlay::known`].
     pub fn take_plan(&mut self, tree: &Tree, is_multi: bool) -> Option<Plan> {
         let change = self.digest.wrapping_sub(self.digest_before);
         if !is_multi {
@@ -430,7 +430,7 @@ impl Overlay {
         *self = Self { queued, removed, ..Self::new(tree) };
     }
 
-    /// Frees the room that a large transaction has left, if nothing is pending.
+    /// Frees the spare capacity that a large transaction has left, if nothing is pending.
     pub fn shrink(&mut self) {
         if self.changes.is_empty() {
             (self.changes, self.heads) = (VecDeque::new(), vec![0; FEWEST_HEADS]);
@@ -499,7 +499,8 @@ impl Overlay {
     }
 }
 
-/// Paths of applied changes are removed from longer texts only, since that moves the others.
+/// Paths of applied changes are removed only from a buffer above this size, since that moves the
+/// rest.
 const MOST_UNUSED_BYTES: usize = 64 << 10;
 
 impl Change {
@@ -590,8 +591,8 @@ impl Overlay {
         self.changes.push_back(Change { zxid: self.zxid, key, hash, before, next, record });
     }
 
-    /// Makes a change the first of its chain. Returns the previous one, and where a search goes on
-    /// behind the new one.
+    /// Makes a change the first of its chain. Returns the previous one, and where a search
+    /// continues behind the new one.
     fn link(&mut self, key: Key, hash: u32, number: u64) -> (u64, u64) {
         let chain = self.chain(hash);
         let before = std::mem::replace(&mut self.heads[chain], number);

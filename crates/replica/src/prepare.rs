@@ -1,5 +1,6 @@
-//! Checks a write against the tree and its pending changes, and writes its transaction. The order
-//! of the checks is part of the protocol, since it decides which error a client gets.
+//! Validates a write against the tree and the outstanding changes, and serializes its transaction,
+//! like ZooKeeper's `PrepRequestProcessor`. The order of the checks is part of the protocol, since
+//! it decides which error a client gets.
 
 mod keeper;
 mod subtree;
@@ -27,10 +28,10 @@ use oxkeeper_tree::{
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
 
-/// Names of the two nodes of a quota: its limits, and the present usage of the subtree.
+/// Names of the two nodes of a quota: its limits, and the current usage of the subtree.
 const QUOTA_LIMITS: &str = "zookeeper_limits";
 const QUOTA_USAGE: &str = "zookeeper_stats";
-/// Limits of a quota for the whole tree. A Java server that loads one ends, at every start.
+/// Limits of a quota for the whole tree. A Java server that loads one crashes on every startup.
 const QUOTA_LIMITS_OF_THE_ROOT: &str = "/zookeeper/quota/zookeeper_limits";
 
 /// Data version of the node `/zookeeper/config`. The version of the configuration is in its text.
@@ -144,7 +145,7 @@ impl Preparation<'_> {
             .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
         let acl = self.fix_acl(acl.as_deref(), Reason::AclOfCreate)?;
-        // Changed in its place, since it is large.
+        // Modified in place, since it is large.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.permit(parent, perms::CREATE)?;
@@ -237,7 +238,7 @@ impl Preparation<'_> {
         }
     }
 
-    /// Notes a refusal that ZooKeeper does not make, and returns its error.
+    /// Records a rejection that ZooKeeper would not make, and returns its error code.
     #[cold]
     fn refuse(&mut self, reason: Reason) -> ErrorCode {
         self.overlay.refusal = Some(reason);
@@ -274,7 +275,8 @@ impl Preparation<'_> {
         if ttl >= 0 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        // A createTTL without a TTL flag ends a Java server, and again whenever it reads its log.
+        // A createTTL without a TTL flag crashes a Java server, and again whenever it reads its
+        // log.
         if op == CreateKind::Ttl { Err(self.refuse(Reason::TtlWithoutFlag)) } else { Ok(()) }
     }
 
@@ -349,14 +351,14 @@ impl Preparation<'_> {
     #[inline]
     fn set_data(&mut self, request: &SetDataFields<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
-        // Changed in its place, since it is large.
+        // Modified in place, since it is large.
         let mut found = self.overlay.get(self.tree, name);
         let Some(node) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.permit(node, perms::WRITE)?;
         let data_length = request.data.map_or(0, <[u8]>::len);
         self.check_quota(name, data_length as i64 - node.data_length as i64, 0)?;
         let version = check_version(node.stat.version, request.version)?;
-        // A Java server that has to update an unreadable usage ends, and again at every start.
+        // A Java server crashes when it updates unparsable quota stats, and again on every restart.
         if is_quota_usage(name) && StatsTrack::of_data(request.data).is_err() {
             return Err(self.refuse(Reason::QuotaUsage));
         }
@@ -494,8 +496,8 @@ impl Preparation<'_> {
                 Ok(()) => {}
             }
             txn::end_part(self.out, start);
-            // Each part may expand `auth` to the length of a whole transaction, so the sum cannot
-            // wait for the end.
+            // Each part may expand `auth` to the length of a whole transaction, so the size is
+            // checked after each.
             if self.out.len() > self.schemes.max_length_bytes() {
                 *self.ephemeral_budget = budget;
                 return Err(self.refuse(Reason::Transaction));
@@ -748,7 +750,7 @@ fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     Ok(parent)
 }
 
-/// Returns the next version if the present one is the expected one. A version that has wrapped
+/// Returns the next version if the current one is the expected one. A version that has wrapped
 /// around skips -1, which a client cannot expect because it means "any".
 fn check_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {

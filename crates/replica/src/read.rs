@@ -1,4 +1,5 @@
-//! Answers reads from the committed tree.
+//! Executes read requests against the committed tree: checks ACLs, registers watches and serializes
+//! the reply. Reads are local and never involve the leader.
 
 mod keeper;
 
@@ -97,8 +98,7 @@ pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 const LONGEST_LIST_BYTES: usize = frame::LONGEST_BYTES - 16 - 4 - 68;
 
 impl<'a> Reading<'a> {
-    /// Appends the reply to a read. Before that to a SetWatches come the events that the client has
-    /// missed.
+    /// Appends the reply to a read. For SetWatches, the events that the client missed come first.
     pub fn serve(
         &mut self,
         xid: i32,

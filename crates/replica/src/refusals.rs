@@ -1,12 +1,12 @@
-//! Writes that ZooKeeper would carry out and Oxkeeper refuses. The client gets only an error code,
-//! so the log tells the operator the cause and the remedy, at a bounded rate.
+//! Logs the writes that Oxkeeper rejects although ZooKeeper would attempt them. The client gets
+//! only an error code, so a rate-limited warning gives the operator the cause and the remedy.
 
 use crate::keeper::max_removal_bytes;
 use log::warn;
 use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_proto::SessionId;
 
-/// Each reason is logged once for each of so many sessions in an interval.
+/// Maximum number of sessions logged per reason and interval, once each.
 const MOST_SESSIONS: usize = 5;
 const INTERVAL_MS: u64 = 10_000;
 
@@ -90,7 +90,7 @@ impl Reason {
     }
 }
 
-/// What was logged for one reason in the present interval.
+/// What was logged for one reason in the current interval.
 #[derive(Default)]
 struct Logged {
     limiter: LogLimiter<INTERVAL_MS>,

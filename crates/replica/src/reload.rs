@@ -1,11 +1,14 @@
-//! Carries sessions and connections from a server's process to the one that replaces it.
+//! Hot reload: transfers sessions, connections and watches to a new server process, so that the
+//! binary can be replaced without disconnecting clients.
 //!
 //! 1. The old process calls [`Front::quiesce`], stops reading, and waits for [`Front::is_quiet`].
-//! 2. [`export`] describes what is left as a [`State`], which [`State::encode`] turns into bytes.
+//! 2. [`export`] captures the sessions and connections in a [`State`], which [`State::encode`]
+//!    turns into bytes.
 //! 3. The new process recovers its tree up to [`State::applied`] and calls [`adopt`]. From there on
-//!    it is a member that keeps its clients over an election.
+//!    it treats the clients as if they had stayed connected during an election.
 //!
-//! Sockets and files are the caller's. `docs/internals/reload.md` has the invariants.
+//! The caller transfers the sockets and handles the files. `docs/internals/reload.md` has the
+//! invariants.
 
 mod format;
 mod state;
@@ -34,7 +37,7 @@ pub enum Busy {
     /// Commits, outputs or items of an inbox have not been handled.
     #[error("committed transactions are still being processed")]
     Work,
-    /// Clients wait for a leader, or the leader is handing over.
+    /// An election or a leadership transfer is in progress.
     #[error("a leader election or leadership transfer is in progress")]
     Election,
     /// The member's lease is not fresh.
@@ -45,7 +48,8 @@ pub enum Busy {
     Reconfiguration,
 }
 
-/// The longest pause that a session bears. Of several, the least one counts.
+/// The longest reload pause that a session tolerates. The minimum over all sessions limits the
+/// reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tolerance {
     /// From the moment at which its connection is no longer read until the new process serves with
@@ -57,10 +61,11 @@ pub struct Tolerance {
     pub timeout_ms: i32,
 }
 
-/// Describes a quiet server, and changes nothing in it (`old-goes-on`).
+/// Captures the state of a quiesced server without changing it, so that it can continue if the
+/// reload fails (`old-goes-on`).
 ///
 /// The caller has applied all commits and drained each front at `now`. `attach` gets each
-/// connection that can be carried, adds what only the caller knows, and returns whether to carry
+/// connection that can be exported, adds what only the caller knows, and returns whether to include
 /// it. All other connections have to be closed.
 ///
 /// # Errors
@@ -115,8 +120,8 @@ pub fn export_watches(fronts: &[&Front], ids: &[ConnId], state: &mut State) {
 }
 
 /// Installs a state in a new core and its new fronts, before the first output of the core is
-/// carried out. `tail` is what the recovery has left unapplied behind [`State::applied`], or `None`
-/// if the files do not hold that transaction.
+/// executed. `tail` is what the recovery has left unapplied after [`State::applied`], or `None` if
+/// the files do not hold that transaction.
 ///
 /// Returns the new id of each connection of the state, or `None` for one that has to be closed.
 ///
@@ -156,7 +161,7 @@ pub fn shown_config(tree: &Tree) -> String {
 pub fn announce_config(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
     let Some(stat) = tree.get(path::CONFIG).map(|node| node.stat()) else { return };
     let (text, version, time_ms) = (shown_config(tree), Zxid(stat.mzxid), stat.mtime);
-    // Only an empty znode takes the same version again.
+    // Clears the znode first, because setting the same version again is otherwise ignored.
     tree.show_config("", version, time_ms);
     let outcome = Outcome::Config { version, text, time_ms };
     apply(tree, fronts, &mut [Commit { outcome, origin: None, close: None }], schemes, 0, &mut ());

@@ -1,5 +1,5 @@
-//! Requests of clients: how they are identified, how writes and multis are decoded, and which
-//! transaction can be that of a write.
+//! The request types shared by the fronts and the core. Decodes writes and multis with the same
+//! quirks as ZooKeeper, and checks whether a transaction can be the result of a given write.
 
 mod keeper;
 
@@ -51,11 +51,11 @@ pub struct Parked {
     pub xid: i32,
     /// Operation of the request.
     pub op: ReadKind,
-    /// Bytes behind the request header.
+    /// Bytes after the request header.
     pub body: Vec<u8>,
     /// Identities of the connection when the request arrived.
     pub identities: Identities,
-    /// When the request arrived, milliseconds of the monotonic clock.
+    /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
 }
 
@@ -70,14 +70,14 @@ pub struct Write {
     pub xid: i32,
     /// Operation of the request.
     pub op: OpCode,
-    /// Bytes behind the request header.
+    /// Bytes after the request header.
     pub body: Bytes,
     /// Identities of the connection.
     pub identities: Identities,
     /// Reads that the client has submitted before this request and after the previous one for the
     /// core.
     pub before: Vec<Parked>,
-    /// When the request arrived, milliseconds of the monotonic clock.
+    /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
 }
 
@@ -162,7 +162,7 @@ pub enum ReadRequest<'a> {
 /// Why a multi cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadMulti {
-    /// Its bytes are no list of writes or of reads.
+    /// The body is not a valid list of writes or of reads.
     Unreadable,
     /// A create other than `createTTL` has a null ACL. Java notices that earlier than other errors.
     NullAcl,
@@ -304,9 +304,9 @@ impl WriteRequest<'_> {
     /// Returns whether this request can have become this transaction, by kind, path and data. Any
     /// request can have become an error.
     ///
-    /// After an election this decides whether a request was carried out. One that is not recognised
-    /// goes to the next leader and is carried out twice (`done-once`). So each write has an arm of
-    /// its own here, and there must be no `_`.
+    /// After an election this decides whether a request was executed. One that is not recognised
+    /// goes to the next leader and is executed twice (`done-once`). So each write has an arm of its
+    /// own here, and there must be no `_`.
     pub(crate) fn can_become(&self, txn: &Txn<'_>) -> bool {
         if matches!(txn, Txn::Error(_)) {
             return true;
@@ -378,7 +378,7 @@ pub mod create_flags {
 /// Operations of a multi for which memory is reserved at once.
 const MOST_RESERVED: usize = 128;
 
-/// Memory for the writes of the next multi.
+/// Reusable buffer for the writes of the next multi.
 #[derive(Default)]
 pub(crate) struct SpareWrites(Vec<WriteRequest<'static>>);
 
@@ -398,8 +398,7 @@ impl SpareWrites {
     }
 }
 
-/// Returns an empty list for another lifetime, which the standard library makes in the memory of
-/// the old one.
+/// Clears the vector and changes its lifetime parameter. In-place collection reuses the allocation.
 #[inline]
 fn emptied<'a>(mut writes: Vec<WriteRequest<'_>>) -> Vec<WriteRequest<'a>> {
     writes.clear();
@@ -436,7 +435,7 @@ pub(crate) fn read_multi_into<'a>(
                 | WriteKind::CreateContainer
                 | WriteKind::CreateTtl,
             )) => read_create_of_multi(op, r)?,
-            // Does the same as the next arm, without a copy of the larger request.
+            // Like the next arm, without a copy of the larger request.
             Some(OpKind::Write(WriteKind::SetData)) => WriteRequest::SetData(read_set_data(r)?),
             Some(OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check)) => {
                 WriteRequest::read_or::<BadMulti>(op, r)?
@@ -541,8 +540,8 @@ pub(crate) fn part_ops(body: &[u8]) -> impl Iterator<Item = OpCode> {
     Ops(body)
 }
 
-/// What the work for a request to the core grows with, beside its length. A short request that
-/// changes many znodes has to say so here, or it holds up the writes of other clients.
+/// What the cost of a write scales with, besides its length. A short request that changes many
+/// znodes must declare that here, or it delays other clients' writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// Nothing: it changes one znode at most.

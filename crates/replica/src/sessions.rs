@@ -22,8 +22,8 @@ pub enum Owner {
     Link(LinkId),
 }
 
-/// Global sessions that have ended recently. A leader takes unknown sessions for local ones of a
-/// learner, and must not accept delayed requests of an ended session that way.
+/// Recently closed global sessions. A leader assumes that an unknown session is local to a learner,
+/// and would otherwise accept delayed requests of a closed one.
 #[derive(Default)]
 pub struct Ended {
     known: HashSet<SessionId>,
@@ -50,9 +50,9 @@ impl Ended {
     }
 }
 
-/// Number of reports in which a learner has told its leader which sessions were heard from. Fronts
-/// compare it before they leave a sign of life out: one that follows a report has to reach the
-/// next. It has a cache line of its own, since each request reads it.
+/// Counts the session reports that a learner has sent to its leader. Fronts check it before they
+/// skip a redundant heartbeat: the first one after a report must reach the next report. It has its
+/// own cache line, since every request reads it.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub struct Reports(AtomicU32);
@@ -82,12 +82,13 @@ pub struct Session {
     deadline: i64,
     /// Whether it is being closed, so that no more writes are accepted.
     pub closing: bool,
-    /// The present owner. It stays after its connection has ended, until the client resumes the
+    /// The current owner. It stays after its connection has closed, until the client resumes the
     /// session elsewhere. `None` after an election, until the first write.
     pub owner: Option<Owner>,
-    /// Whether the owner is a connection that has ended.
+    /// Whether the owner is a connection that has closed.
     pub has_left: bool,
-    /// Where its client may be active, which delays its expiry while such a member is not heard.
+    /// The servers to which its client may be connected. Expiry waits while one of them is
+    /// unreachable and may still hold a lease.
     pub whereabouts: Whereabouts,
 }
 
@@ -152,7 +153,7 @@ impl SessionTracker {
         self.touch_through(now_ms, id, timeout_ms, None)
     }
 
-    /// Does the same as [`Self::touch`] for a sign of life that may have come through a learner.
+    /// Like [`Self::touch`] for a heartbeat that may have come through a learner.
     pub fn touch_through(
         &mut self,
         now_ms: u64,
@@ -185,7 +186,7 @@ impl SessionTracker {
         true
     }
 
-    /// Notes the timeout of a connection that was kept over an election, and counts it from now
+    /// Records the timeout of a connection that was kept across an election, and counts it from now
     /// unless the deadline is later.
     pub fn keep(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
         self.touch(now_ms, id, timeout_ms);
@@ -204,7 +205,7 @@ impl SessionTracker {
         std::mem::replace(&mut session.owner, owner)
     }
 
-    /// Notes that a connection has ended. It remains the owner.
+    /// Records that a connection has closed. It remains the owner.
     pub fn leave(&mut self, id: SessionId, connection: ConnId) {
         if let Some(session) =
             self.sessions.get_mut(&id).filter(|session| session.connection() == Some(connection))
@@ -265,8 +266,7 @@ impl SessionTracker {
     }
 
     /// Postpones all deadlines by a pause of this server, during which it heard from no client.
-    /// Rounding up to ticks would keep sessions alive for ever if the server paused again and
-    /// again.
+    /// Rounding up to ticks would keep sessions alive forever if the server paused again and again.
     pub fn postpone(&mut self, ms: u64) {
         self.paused_ms +=
             if mutant!(PostponedByTicks) { ms.next_multiple_of(self.tick_ms) } else { ms };
@@ -286,7 +286,7 @@ impl SessionTracker {
         }
     }
 
-    /// Returns when the next bucket expires, milliseconds of the monotonic clock.
+    /// Returns when the next bucket expires, in monotonic milliseconds.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         self.buckets().next().map(|(deadline_ms, _)| deadline_ms)
     }
@@ -301,7 +301,7 @@ impl SessionTracker {
         self.sessions.is_empty()
     }
 
-    /// Returns all sessions, each with its deadline in milliseconds of the monotonic clock.
+    /// Returns all sessions, each with its deadline in monotonic milliseconds.
     pub fn all(&self) -> impl Iterator<Item = (SessionId, &Session, u64)> {
         let deadline_ms = |session: &Session| self.paused_ms.wrapping_add_signed(session.deadline);
         self.sessions.iter().map(move |(id, session)| (*id, session, deadline_ms(session)))

@@ -1,10 +1,11 @@
-//! The login of a client: from a mechanism's result to identities.
+//! The server side of client SASL authentication: runs a mechanism and maps its result to ACL
+//! identities.
 
 use crate::{Acceptor, SaslScheme, Verdict};
 use oxkeeper_auth::{Mechanism, MechanismStep};
 use std::sync::Arc;
 
-/// One client's conversation on the port for clients, for any mechanism.
+/// One client's conversation on the client port, for any mechanism.
 pub struct ClientLogin {
     acceptor: Box<dyn Acceptor>,
     scheme: Arc<SaslScheme>,

@@ -1,4 +1,5 @@
-//! DIGEST-MD5 (RFC 2831) as the JDK speaks it, without protection of what follows the login.
+//! DIGEST-MD5 (RFC 2831), compatible with the JDK. It only authenticates (`qop=auth`), without an
+//! integrity or confidentiality layer.
 
 use crate::Users;
 use crate::mechanism::{DIGEST, KERBEROS, is_of_gssapi};

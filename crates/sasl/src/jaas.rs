@@ -1,5 +1,5 @@
-//! JAAS files, in which ZooKeeper's users keep passwords and the places of keytabs. This is
-//! their grammar, that of the JDK's `ConfigFile`; `section` says what the modules mean.
+//! Parses JAAS configuration files with the grammar of the JDK's `ConfigFile`. `section` interprets
+//! the login modules.
 
 use oxkeeper_java_text::saved;
 use oxkeeper_proto::java_string;

@@ -1,10 +1,9 @@
-//! SASL: who a client or another server is.
+//! SASL authentication of clients and quorum peers.
 //!
-//! Pure: random numbers, files' texts and the Kerberos library come in as arguments. A login begins
-//! with a [`JaasFile`], whose section says which mechanism there is. Mechanisms are [`Acceptor`]s
-//! on the side that is dialled and [`Initiator`]s on the other. On the port for clients a
-//! [`ClientLogin`] makes identities of what an acceptor has found; between servers
-//! [`QuorumAcceptor`] and [`QuorumInitiator`] carry the tokens.
+//! The crate performs no I/O: randomness, file contents and the Kerberos library are passed in. A
+//! section of a [`JaasFile`] selects the mechanism, which is an [`Acceptor`] on the server side and
+//! an [`Initiator`] on the connecting side. On the client port, [`ClientLogin`] maps the result to
+//! ACL identities. Between servers, [`QuorumAcceptor`] and [`QuorumInitiator`] frame the tokens.
 
 #![forbid(unsafe_code)]
 

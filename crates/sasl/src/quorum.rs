@@ -1,8 +1,8 @@
-//! Logins between servers (`quorum.auth.*`): mechanisms' tokens in packets, before anything else is
-//! said on a link.
+//! Quorum SASL authentication (`quorum.auth.*`): frames the tokens that servers exchange before any
+//! Zab traffic.
 //!
-//! A packet is the magic number, a status, and a token with its length. Links for elections carry
-//! their first message before it.
+//! A packet has a magic number, a status and a length-prefixed token. On election connections, the
+//! initial message precedes this exchange.
 
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 

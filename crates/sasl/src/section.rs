@@ -1,4 +1,4 @@
-//! What the modules of a JAAS section mean: which mechanism there is, and with whose credentials.
+//! Interprets the login modules of a JAAS section to select the SASL mechanism and its credentials.
 //!
 //! Java runs the modules and looks at the result. With a Kerberos principal it speaks GSSAPI, and
 //! otherwise DIGEST-MD5. The users that may log in come from the options of all modules, whatever
@@ -49,7 +49,7 @@ const IBM_OPTIONS: [&str; 4] = ["useKeytab", "useDefaultKeytab", "useCcache", "u
 /// The logins that a section offers.
 #[derive(Clone, Debug)]
 pub struct Section {
-    /// Modules whose failure Java passes over, in their order.
+    /// Modules whose failure Java skips, in their order.
     optional: Vec<Login>,
     last: Login,
     /// What has no effect, one line each, for the log. No secret is in it.

@@ -1,6 +1,8 @@
-//! Replaces the history in a directory by a staged one, and sets the old files aside.
+//! Replaces the snapshots and logs in a data directory with a staged set, such as a leader's
+//! snapshot, and moves the old files aside.
 //!
-//! That takes many renames, and a crash can come between any two. Either program may start next:
+//! That takes many renames, and a crash can come between any two. Either Oxkeeper or ZooKeeper may
+//! start next:
 //!
 //! - Oxkeeper finds the plan file `oxkeeper.adopting` and finishes the job (`finish_adopting`),
 //!   unless Java has written here in the meantime.
@@ -92,7 +94,7 @@ impl Store {
     }
 }
 
-/// Makes a whole snapshot the only history of directories that are not open, and may be damaged.
+/// Makes a whole snapshot the only history of directories that are not open, and may be corrupt.
 /// Sets the old files aside like [`Store::adopt_restored`]. `snapshot` lies on the same file
 /// system, and the caller holds the locks.
 ///
@@ -213,7 +215,7 @@ struct Files<'a> {
     disk: &'a DiskRef,
     /// The snapshots and logs that a server reads, in the order of their zxids.
     history: Vec<File>,
-    /// The new snapshot, under its present name.
+    /// The new snapshot, under its current name.
     snapshot: Option<File>,
     /// The new logs that are still staged, in order.
     logs: Vec<File>,

@@ -1,5 +1,5 @@
-//! Writes the last log anew while a start still reads the snapshot, if the log will probably need
-//! it (see [`crate::repair`]).
+//! Copies the last transaction log in the background while startup loads the snapshot, if
+//! [`crate::repair`] will probably have to rewrite that log. This shortens recovery after a crash.
 
 use crate::atomic_file::{put_in_place, write_durably};
 use crate::disk::DiskRef;

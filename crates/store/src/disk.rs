@@ -1,4 +1,5 @@
-//! The trait [`Disk`], and the real disk.
+//! The file system abstraction [`Disk`] and its real implementation. Storage code uses the trait so
+//! that tests can inject faults and power failures.
 //!
 //! [`crate::sim_disk`] is the other implementation. Errors are returned as they are, and the caller
 //! decides what they mean.

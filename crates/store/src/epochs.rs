@@ -550,7 +550,7 @@ impl EpochFiles {
         }
     }
 
-    /// Reads the record; `None` if it is missing or damaged. If `currentEpoch` has reached the
+    /// Reads the record; `None` if it is missing or corrupt. If `currentEpoch` has reached the
     /// record's `next`, applies the update that [`EpochFiles::set_current`] has put off.
     fn read_record(&self) -> Option<Record> {
         let mut record = Record::parse(&self.disk.read(&self.directory.join(names::EPOCHS)).ok()?)?;

@@ -5,8 +5,8 @@
 //! `replica` and the server decide when to fsync, to roll or to take a snapshot.
 //!
 //! Read in this order: [`names`] (the files of a directory), [`log_format`] and [`snapshot`] (the
-//! formats), [`recovery`] (what counts at a start), [`txn_log`] (appending), [`store`] (the whole
-//! directory).
+//! formats), [`recovery`] (choosing the valid state at startup), [`txn_log`] (appending), [`store`]
+//! (the whole directory).
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! The bytes of a long log for one pass from front to back: a thread reads them ahead while the
-//! caller checks and decodes the records.
+//! Read-ahead for one sequential pass over a large transaction log. A thread reads the file while
+//! the caller verifies and decodes the records.
 
 use crate::chunk::Chunk;
 use crate::disk::{FileReader, FileRef};
@@ -13,7 +13,7 @@ const CHUNK_BYTES: usize = 512 << 10;
 const CHUNKS_AHEAD: usize = 3;
 /// The length below which a thread costs more than it saves.
 const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
-/// The longest range that is put together from chunks. A longer one may come from a damaged length,
+/// The longest range that is put together from chunks. A longer one may come from a corrupt length,
 /// and is left to the window, which checks the sum before it holds the record.
 const LONGEST_JOINED_BYTES: usize = 4 << 20;
 

@@ -1,5 +1,5 @@
-//! The bytes of a log, in memory or read from a file through a window, since a log may be longer
-//! than the memory. [`crate::log_format`] knows what they mean.
+//! Access to the bytes of a transaction log, either in memory or through a sliding window over the
+//! file, since a log can be larger than memory. [`crate::log_format`] parses them.
 
 use crate::disk::{DiskRef, FileRef, OpenMode, end_before_padding, end_of_data, read_full};
 use crate::log_ahead::LogAhead;
@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::path::Path;
 
 /// The size of the window. A longer record is read as a whole, but only after its checksum was
-/// verified, so that a damaged length costs no memory.
+/// verified, so that a corrupt length costs no memory.
 pub const WINDOW_BYTES: usize = 256 << 10;
 
 /// Readable bytes. Ranges lie within [`LogBytes::length`].

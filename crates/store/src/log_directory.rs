@@ -1,4 +1,5 @@
-//! The record of the log directory that belongs to a data directory: `oxkeeper.logdir`.
+//! Detects a missing or mismatched `dataLogDir` through a marker file, `oxkeeper.logdir` (the
+//! *record*).
 //!
 //! Nothing in ZooKeeper's files ties `dataDir` to `dataLogDir`. Snapshots without their logs look
 //! like a server that had nothing more to write, and a restored snapshot beside the old logs looks
@@ -75,7 +76,7 @@ impl Logs {
 }
 
 impl Record {
-    /// Reads a record; `None` if it is damaged.
+    /// Reads a record; `None` if it is corrupt.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (body, sum) = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.rsplit_once('\n')?;
         let mut lines = body.split('\n');
@@ -209,7 +210,7 @@ impl LogDirectory {
         Self { disk: disk.clone(), directories: directories.clone() }
     }
 
-    /// Reads the record; `None` if it is missing or damaged.
+    /// Reads the record; `None` if it is missing or corrupt.
     pub fn record(&self) -> Option<Record> {
         Record::parse(&self.disk.read(&self.path()).ok()?)
     }
@@ -320,7 +321,7 @@ impl LogDirectory {
         }
     }
 
-    /// Records the logs with which a start goes on, and the last zxid of its history.
+    /// Records the logs with which a start continues, and the last zxid of its history.
     pub(crate) fn settle(&self, logs: &[Zxid], end: Zxid) -> io::Result<()> {
         let new = Logs::closed(logs.iter().max().copied(), end);
         let is_outdated = self.record().is_some_and(|record| match record.logs {

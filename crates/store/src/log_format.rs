@@ -1,4 +1,5 @@
-//! The format of the transaction log, and what the place tells where valid records end.
+//! Encodes and scans transaction log files, and classifies what follows the last valid record: a
+//! clean end, a torn write or corruption.
 //!
 //! ```text
 //! "ZKLG" 00000002 0000000000000000
@@ -36,7 +37,7 @@ pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
-/// The most bytes that are hashed in search of a valid record behind a damaged one. Hostile data
+/// The most bytes that are hashed in search of a valid record behind a corrupt one. Hostile data
 /// can look like the beginning of a record at every byte.
 const SEARCH_BUDGET_BYTES: usize = 256 << 20;
 
@@ -262,7 +263,7 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
         return Ok(Err(Problem::Short));
     }
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length;
-    // A length that is damaged is not worth its memory.
+    // A length that is corrupt is not worth its memory.
     if length > WINDOW_BYTES && sum != u64::from(bytes.sum(payload.clone())?) {
         return Ok(Err(Problem::Sum(length)));
     }
@@ -389,7 +390,7 @@ fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io
 }
 
 /// Returns whether a change of one byte (in checksum, length or payload) would make a record valid.
-/// Then that byte is damaged, and the record is not one with many zeros that has lost a sector.
+/// Then that byte is corrupt, and the record is not one with many zeros that has lost a sector.
 fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) -> io::Result<bool> {
     const MODULUS: i64 = 65521;
     let (stored, _) = head_at(bytes, offset)?;

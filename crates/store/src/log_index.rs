@@ -1,9 +1,9 @@
-//! Where in the logs a transaction is, to a few megabytes: a learner that lacks the end of a long
-//! log does not cost a look at all of it. The writer of the log and the start, which reads all,
-//! note places; nothing is believed that only looks like a record.
+//! A sparse in-memory index from zxid to log offset, accurate to a few megabytes, so that syncing a
+//! learner need not scan a whole log. Offsets come only from the log writer and from recovery,
+//! because znode data can look like a record boundary.
 //!
-//! The logs themselves are noted, too: one that somebody removes between two others would leave a
-//! hole that no zxid shows.
+//! The index also lists the log files. Removing one between two others could leave a gap that the
+//! zxids do not reveal.
 
 use crate::integrity::{KeptFile, KnownLog};
 use crate::recovery::needed_from;

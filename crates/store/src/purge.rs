@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
-    /// ones need. Returns the removed files. Only whole snapshots count, and a damaged one stays as
+    /// ones need. Returns the removed files. Only whole snapshots count, and a corrupt one stays as
     /// long as it is newer than the oldest that stays. Replaced histories go when the new one has
     /// as many snapshots.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {

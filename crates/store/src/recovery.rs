@@ -1,10 +1,10 @@
-//! Recovery: what counts at a start. From names and bytes of a directory to one history, or to the
-//! reason why there is none.
+//! Startup recovery: selects the snapshot and transaction logs that form a consistent history, or
+//! explains why the data directory is unusable.
 //!
-//! [`examine`] and [`recover`] change nothing. They take the newest whole snapshot and the log
-//! behind it. The log must have no hole: within an epoch each counter is the successor of the
+//! [`examine`] and [`recover`] change nothing. They take the newest valid snapshot and the logs
+//! after it. The log must have no hole: within an epoch each counter is the successor of the
 //! previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
-//! loses the rest of a file behind a damaged end mark or length. What Java itself leaves behind is
+//! loses the rest of a file behind a corrupt end mark or length. What Java itself leaves behind is
 //! accepted:
 //!
 //! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
@@ -36,7 +36,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A damaged history, and what its owner can do.
+/// A corrupt history, and what its owner can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
 pub struct Damaged {
@@ -55,7 +55,7 @@ pub enum OpenError {
     InUse(PathBuf),
     /// Logs and snapshots are in each other's directory: dataDir or dataLogDir was changed.
     Misplaced(String),
-    /// The history is damaged.
+    /// The history is corrupt.
     Damaged(Damaged),
     /// A system call has failed.
     Io(PathBuf, io::Error),
@@ -204,7 +204,7 @@ fn load_newest<T, E: fmt::Display>(
         };
         match attempt() {
             Ok(snapshot) => {
-                // Another compression of the same snapshot makes up for a damaged one.
+                // Another compression of the same snapshot makes up for a corrupt one.
                 snapshots.failed.retain(|failed| *failed != zxid);
                 snapshots.loaded = Some(snapshot);
                 break;
@@ -271,7 +271,7 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
 }
 
 /// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
-/// and is called again for an older one if the body or its end is damaged. The `foreign` snapshots
+/// and is called again for an older one if the body or its end is corrupt. The `foreign` snapshots
 /// count as damaged.
 pub(crate) fn recover_in<T, E: fmt::Display>(
     place: &Place<'_>,
@@ -364,7 +364,7 @@ pub fn recover(
 /// Reads a whole snapshot and returns its body as bytes, for tools and tests.
 ///
 /// # Errors
-/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is damaged.
+/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is corrupt.
 pub fn read_opaque_body(mut reader: SnapshotReader) -> io::Result<(Vec<u8>, SnapshotEnd)> {
     let mut bytes = FILE_HEADER[..4].to_vec();
     bytes.extend_from_slice(&reader.header_rest());

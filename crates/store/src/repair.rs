@@ -1,5 +1,5 @@
-//! Repairs the end of a log, so that both programs can read it, before a server appends to the
-//! history.
+//! Repairs the tail of the transaction log after a crash, before the server appends to it. Both
+//! Oxkeeper and ZooKeeper can read the result.
 
 use crate::atomic_file::replace_with;
 use crate::copy_ahead::CopyAhead;

@@ -1,5 +1,5 @@
-//! What the transaction log does not say of a session: the addresses and identities of its
-//! connections, and who has ended it.
+//! A side log of session metadata (*notes*) that the transaction log lacks: client addresses,
+//! identities, and who closed a session. `oxkeeper history` uses it to attribute changes.
 //!
 //! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
 //! [`names::OLDER_SESSIONS`]. A server never depends on them, so they are not fsynced, and one that
@@ -105,7 +105,7 @@ impl Note {
         out.push(b'\n');
     }
 
-    /// Reads a line without its end; `None` if it is damaged, or of a later version.
+    /// Reads a line without its end; `None` if it is corrupt, or of a later version.
     pub fn decode(line: &[u8]) -> Option<Self> {
         let (sum, rest) = std::str::from_utf8(line).ok()?.split_once(' ')?;
         if u32::from_str_radix(sum, 16).ok()? != simd_adler32::adler32(&rest.as_bytes()) {

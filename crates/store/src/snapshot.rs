@@ -127,7 +127,7 @@ fn damaged(reason: impl Into<String>) -> io::Error {
 /// Parses an uncompressed snapshot.
 ///
 /// # Errors
-/// When its header, a checksum or a section after the body is damaged.
+/// When its header, a checksum or a section after the body is corrupt.
 pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingError> {
     if bytes.len() < FILE_HEADER.len() || bytes[..4] != FILE_HEADER[..4] {
         return Err(FramingError::NoMagic);

@@ -1,5 +1,5 @@
-//! Decides at a start whether a member may have forgotten promises or transactions: its
-//! [`Standing`].
+//! Decides at startup whether a server may have lost accepted epochs or committed transactions. The
+//! result, its [`Standing`], determines whether its vote counts.
 //!
 //! Zab is safe only while no member forgets, but a directory can be emptied, restored or copied. To
 //! notice that, a member compares its files with the [`Record`] that it has written earlier
@@ -42,7 +42,7 @@ pub struct Record {
 const TITLE: &str = "oxkeeper.epochs 2";
 
 impl Record {
-    /// Reads a record; `None` if it is damaged. Format 1 has one line: the epochs and a checksum.
+    /// Reads a record; `None` if it is corrupt. Format 1 has one line: the epochs and a checksum.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
         let (body, sum) = text.rsplit_once([' ', '\n'])?;
@@ -181,7 +181,7 @@ pub fn judge(files: EpochNumbers, record: Option<&Record>, found: &StartFindings
     let current = explained.max(epoch_of_last);
 
     // `epoch-promised-once`: here the safe side is the higher number. Java's promises are only in
-    // the epoch files, and either file may be damaged, so every sign of an epoch counts.
+    // the epoch files, and either file may be corrupt, so every sign of an epoch counts.
     let accepted = promised.max(epoch_of_last).max(files.current.unwrap_or(0));
 
     let Verdict { standing, reason, last_committed } = verdict;

@@ -1,5 +1,5 @@
-//! The directories of a server: opens them (locks, reads and repairs), and makes their logs and
-//! snapshots.
+//! [`Store`] owns a server's `dataDir` and `dataLogDir`. It locks, recovers and repairs them on
+//! opening, and creates the transaction logs and snapshots in them.
 
 use crate::adopt::finish_adopting;
 use crate::copy_ahead::CopyAhead;
@@ -142,7 +142,7 @@ impl Store {
     /// log.
     ///
     /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
-    /// one if a snapshot is damaged, and its error becomes one of [`Opened::notes`].
+    /// one if a snapshot is corrupt, and its error becomes one of [`Opened::notes`].
     pub fn open<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
@@ -207,8 +207,8 @@ impl Store {
         let log_directory = LogDirectory::new(disk, directories);
         let mismatch = log_directory.check().map_err(|error| OpenError::Io(logs.clone(), error))?;
         let missing_log = match &mismatch {
-            // A member must not go on either: with the old logs it would win the election, and undo
-            // the restore on the others.
+            // A member must not continue either: with the old logs it would win the election, and
+            // undo the restore on the others.
             Some(old @ Mismatch::Old { .. }) if !is_initialized => {
                 return Err(old.for_start().into());
             }

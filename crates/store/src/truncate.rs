@@ -1,4 +1,5 @@
-//! Truncates a history at a transaction, as a leader orders with TRUNC (`truncated-everywhere`).
+//! Truncates the transaction logs and snapshots to a zxid when the leader sends TRUNC
+//! (`truncated-everywhere`).
 
 use crate::adopt::cut_name;
 use crate::disk::OpenMode;

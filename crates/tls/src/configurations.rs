@@ -1,4 +1,4 @@
-//! The configurations of rustls, from options, keys and trusted certificates.
+//! Builds the rustls client and server configurations from options, keys and trusted certificates.
 
 use crate::context::Side;
 use crate::error::{Cause, OptionError};
@@ -55,8 +55,8 @@ fn server(
     let key = Arc::new(SingleCertAndKey::from(key));
     let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
     // Clients keep the state of their sessions, so that after an outage all can resume them. New
-    // stores and revocation lists come with new keys for tickets: whoever is not trusted any more
-    // cannot resume.
+    // stores and CRLs come with new keys for tickets: whoever is not trusted any more cannot
+    // resume.
     let ticketer = aws_lc_rs::Ticketer::new()?;
     let with = |groups| {
         let builder = ServerConfig::builder_with_provider(provider(options, groups))

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, RwLock};
 /// Which side of connections a context is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Accepts: a port for clients.
+    /// Accepts: a client port.
     Server,
     /// Dials: a client. A key store is optional.
     Client,
@@ -84,7 +84,7 @@ pub struct Misfit {
 }
 
 impl Context {
-    /// Reads the stores. Fails on whatever would make every handshake fail for ever. A certificate
+    /// Reads the stores. Fails on whatever would make every handshake fail forever. A certificate
     /// outside its validity is only one of the [`remarks`](Self::remarks).
     pub fn open(options: Options, side: Side) -> Result<Self, OptionError> {
         Self::open_at(options, side, now())

@@ -1,4 +1,4 @@
-//! Tells TLS from plain bytes on ports that take both.
+//! Distinguishes TLS from plaintext by a connection's first bytes, for port unification.
 
 /// What the first bytes of a connection are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

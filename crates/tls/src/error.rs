@@ -1,4 +1,4 @@
-//! Why options do not make a TLS context.
+//! TLS configuration errors. Each names the option, the cause and the remedy.
 
 use crate::lifetime::Date;
 use oxkeeper_keystore::StoreError;
@@ -51,7 +51,7 @@ pub enum Cause {
     Expired(i64),
     /// The certificate, or that of an issuer, begins at this time, in seconds since 1970.
     NotYetValid(i64),
-    /// A file of revocation lists cannot be used; the text gives cause and remedy.
+    /// A file of CRLs cannot be used; the text gives cause and remedy.
     RevocationList(&'static str),
     /// The private key does not belong to the certificate.
     OtherKey,

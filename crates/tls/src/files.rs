@@ -1,4 +1,4 @@
-//! Reads stores from files, and notices when those change.
+//! Loads key stores and trust stores from files, and detects changes for certificate reloading.
 
 use crate::context::Reload;
 use crate::error::{Cause, OptionError};
@@ -40,7 +40,7 @@ pub(crate) struct Followed<T> {
     files: Vec<PathBuf>,
     marks: Vec<Option<Mark>>,
     pub value: T,
-    /// Why the present content of the files is not in use.
+    /// Why the current content of the files is not in use.
     pub problem: Option<OptionError>,
 }
 

@@ -1,5 +1,5 @@
-//! The dates of certificates and revocation lists. Whether they are alarming is for the crate
-//! `monitor` to say.
+//! The validity periods of certificates and CRLs. The `monitor` crate decides when to warn about
+//! expiry.
 
 use oxkeeper_java_text::Civil;
 use oxkeeper_keystore::Certificate;
@@ -11,11 +11,11 @@ use std::time::SystemTime;
 pub enum Part {
     /// The certificate that we present.
     Own,
-    /// A certificate of an authority that we send along with it.
+    /// A certificate of a CA that we send along with it.
     Issuer,
     /// A certificate of the trust store.
     Trusted,
-    /// A revocation list, which lasts until its next update is due.
+    /// A CRL, which lasts until its next update is due.
     RevocationList,
 }
 

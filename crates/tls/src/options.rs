@@ -1,4 +1,4 @@
-//! The options `ssl.*` and `ssl.quorum.*`, from texts to values.
+//! Parses and validates the options `ssl.*` and `ssl.quorum.*`.
 
 use crate::error::{Cause, OptionError};
 use crate::suites;
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// Which options count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// `ssl.*`: the port for clients, and clients themselves.
+    /// `ssl.*`: the client port, and clients themselves.
     Client,
     /// `ssl.quorum.*`: links between servers, and the AdminServer.
     Quorum,

@@ -1,5 +1,5 @@
-//! Which key of a store is presented. Java chooses for each connection; here the choice is made at
-//! each look at the files.
+//! Selects the key and certificate to present if a key store has several. Java chooses per
+//! connection; here the choice is made whenever the files are checked for changes.
 
 use crate::context::Side;
 use crate::error::{Cause, OptionError};

@@ -1,4 +1,4 @@
-//! Random numbers that nobody can guess.
+//! Cryptographically secure random bytes.
 
 /// Returns random bytes for a nonce or a key.
 ///

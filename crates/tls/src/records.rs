@@ -1,9 +1,8 @@
-//! The records of a session whose handshake is over, encrypted and decrypted in the buffers of the
-//! caller.
+//! The TLS record layer after the handshake, which encrypts and decrypts in the caller's buffers.
 //!
-//! The library has made the keys and makes new ones; its ciphers do the work. Left to the library
-//! as a whole, each record would be copied twice, and an idle connection would be larger.
-//! `docs/internals/tls.md` has the figures and the rules that this file keeps.
+//! rustls derives and updates the keys, and its provider's ciphers do the work. Using its record
+//! layer too would copy each record twice and need more memory per idle connection.
+//! `docs/internals/tls.md` has the measurements and the rules that this file follows.
 
 use crate::session::SessionError;
 use oxkeeper_net::{Opened, Protection};
@@ -72,7 +71,7 @@ pub struct Records {
     /// Numbers of the next records.
     received: u64,
     sent: u64,
-    /// Data that the present key has encrypted.
+    /// Data that the current key has encrypted.
     sealed_bytes: u64,
     empty_records: u32,
     /// Bytes of a session ticket that are still to come. We never resume a session.
@@ -88,12 +87,12 @@ struct Frames {
     length: [u8; 4],
     /// Bytes of the length that are known.
     known: usize,
-    /// Bytes of the present frame behind its length that are still to come.
+    /// Bytes of the current frame behind its length that are still to come.
     left: usize,
 }
 
 impl Frames {
-    /// Returns how many of the next bytes belong to the present frame.
+    /// Returns how many of the next bytes belong to the current frame.
     fn pass(&mut self, data: &[u8]) -> usize {
         let mut head = 0;
         if self.left == 0 {
@@ -186,7 +185,7 @@ impl Records {
                 let payload = payload.to_vec();
                 self.take_handshake(&payload).map(|()| Content::Nothing)
             }
-            // Above all a client that wants to negotiate anew.
+            // Above all a client that wants to negotiate again.
             _ => Err(Error::InappropriateMessage {
                 expect_types: vec![ContentType::ApplicationData],
                 got_type: message.typ,

@@ -1,4 +1,4 @@
-//! Why a peer's certificate is refused, in words for the log.
+//! The reasons for rejecting a peer's certificate, with their log messages and remedies.
 
 use crate::error::KEYS;
 use oxkeeper_keystore::{Certificate, algorithm_name};

@@ -1,7 +1,7 @@
-//! The revocation lists of a file, and what they say about a path.
+//! Loads CRLs from a file, and checks certificate paths against them.
 //!
-//! A list stays in force after its next update was due. Refusing everybody would turn a failed
-//! download into an outage, so health reports the list instead.
+//! A CRL stays active after its `nextUpdate` time. Rejecting all peers would turn a failed download
+//! into an outage, so a health check reports the stale CRL instead.
 
 use crate::error::{Cause, OptionError};
 use crate::lifetime::{Lifetime, Part};
@@ -162,7 +162,7 @@ impl Revocations {
     }
 }
 
-/// Decodes all revocation lists of a file in PEM or DER form, or none.
+/// Decodes all CRLs of a file in PEM or DER form, or none.
 pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
     // The reader of PEM skips a block that does not begin its line, as after a byte order mark or
     // in files that were joined without a line end. So each block is cut out for it.

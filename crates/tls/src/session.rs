@@ -1,5 +1,5 @@
-//! One connection's TLS over byte buffers: bytes that were received go in, plaintext and bytes to
-//! send come out.
+//! The TLS state machine of one connection, without I/O. It consumes received bytes, and produces
+//! plaintext and bytes to send.
 
 use crate::context::Misfits;
 use crate::detect::{FirstBytes, first_bytes};
@@ -173,7 +173,7 @@ pub struct Session {
     machine: Box<Machine>,
     phase: Phase,
     mode: PortMode,
-    /// Received, and not enough to go on.
+    /// Received, and not enough to continue.
     waiting: Vec<u8>,
     /// Hosts of which the peer's certificate must name one.
     names: Option<Vec<String>>,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Where systems keep the certificates of public authorities, as PEM.
+/// Where systems keep the certificates of public CAs, as PEM.
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// The longest chain that a peer may send. Java allows 10.
@@ -25,8 +25,8 @@ const MOST_CERTIFICATES: usize = 16;
 /// Bounds the search for a path, in which each issuer that is tried is a step. Certificates that
 /// all have one name can be put in very many orders.
 const MOST_STEPS: usize = 64;
-/// A larger trust store is taken for a bundle of public authorities, of which some have always
-/// ended. Only its certificates that are in use have their dates reported.
+/// A larger trust store is taken for a bundle of public CAs, of which some have always ended. Only
+/// its certificates that are in use have their dates reported.
 const MOST_CHOSEN: usize = 20;
 
 /// A certificate in both of its decoded forms.
@@ -64,8 +64,8 @@ pub(crate) struct Anchors {
 }
 
 impl Anchors {
-    /// Reads the trust store. Without one, whoever dials trusts the system's authorities, and a
-    /// server trusts nobody.
+    /// Reads the trust store. Without one, whoever dials trusts the system's CAs, and a server
+    /// trusts nobody.
     pub fn read(options: &Options, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
         let mut anchors = Self::default();
         let Some(store) = &options.trust_store else {
@@ -177,8 +177,8 @@ impl Trust {
 
 /// Tries each path from a leaf to an anchor whose names fit.
 ///
-/// The library alone would take the first issuer of a name and never go back. That fails while an
-/// authority is being renewed or is cross-signed, when several certificates have one name.
+/// The library alone would take the first issuer of a name and never go back. That fails while a CA
+/// is being renewed or is cross-signed, when several certificates have one name.
 struct Search<'a> {
     trust: &'a Trust,
     /// What the peer has sent besides its own certificate.

@@ -1,5 +1,5 @@
-//! What rustls asks about a peer: whether its chain is trusted, and whether it holds the key. Host
-//! names are checked by the session.
+//! The certificate verifiers for rustls. They check that the peer's chain is trusted and that the
+//! peer holds the private key. Hostname verification is in `session`.
 
 use crate::own::{OF_CLIENT, OF_SERVER};
 use crate::schemes;

@@ -1,6 +1,5 @@
-//! Memory for the pages of a tree that is being loaded. It comes in large blocks: they cost fewer
-//! system calls than a page at a time, the system may use huge pages for them, and another thread
-//! can have it do so before the memory is used ([`Ahead`]).
+//! Allocates memory in large blocks while a snapshot is loaded. Blocks need fewer system calls than
+//! single pages, can be backed by huge pages, and can be faulted in by another thread ([`Ahead`]).
 
 use bytes::BytesMut;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Finds the end of a snapshot's body while it arrives, since leaders send it without its length.
 //! [`crate::snapshot`] reads the content.
 
-/// The parts of the body. Numbers count the items that are left, including the present one.
+/// The parts of the body. Numbers count the items that are left, including the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     /// Number of sessions.

@@ -1,4 +1,5 @@
-//! What nodes have in different lengths: their data, and fields that few nodes need.
+//! A size-class allocator for the variable-length part of a znode (its *content*): the data, and
+//! fields that few znodes need.
 //!
 //! A content is a cell in a page of cells of equal size. A node refers to it by 4 bytes, and it has
 //! neither the header nor the rounding of an allocation. Memory is taken a page at a time, so no

@@ -204,7 +204,7 @@ impl IdTable {
     /// Returns a place for a new id that is known not to be in the table.
     #[inline]
     pub fn vacancy_for_new(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> Vacancy {
-        // The first bucket may be full: `Segment::place` passes over it.
+        // The first bucket may be full: `Segment::place` skips it.
         Vacancy {
             hash,
             segment: self.segment_with_room(hash, hash_of) as u32,

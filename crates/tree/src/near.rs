@@ -1,6 +1,6 @@
-//! Remembers the parent of the node that was found last. Most requests of a client concern children
-//! of one node, and a search that begins there skips the path's other names. Other searches begin at
-//! the last ancestor that they share with it.
+//! Caches the parent of the last znode looked up. Most requests of a client concern siblings, so a
+//! lookup can start there and skip the earlier path components. Other lookups start at the nearest
+//! common ancestor.
 
 use crate::plan::NodeId;
 use crate::slots::NONE;

@@ -1,8 +1,8 @@
-//! The nodes that approach a limit, so that the server can warn of them without a walk of the tree.
+//! Tracks znodes that approach a limit, so that health checks can warn without walking the tree.
 //!
-//! Each change compares the value that it writes with a bound, and notes the slot of the node if
-//! the bound is reached. Nothing is done when the node shrinks or is deleted: whoever asks looks at
-//! what the noted slots hold now. The notes are no part of the replicated state.
+//! Each write compares its new value with a threshold, and records the znode's slot if that is
+//! reached. Entries are not updated when a znode shrinks or is deleted; readers recheck each slot.
+//! This is not replicated state.
 
 use crate::tree::{Node, Tree};
 use std::collections::BTreeSet;

@@ -111,7 +111,7 @@ impl Tree {
     }
 
     /// Looks at `most` containers and TTL nodes at most, and adds those to `due` that are due for
-    /// deletion ([`OwnerKind::is_over`]). Returns where the search goes on; `None` at its end.
+    /// deletion ([`OwnerKind::is_over`]). Returns where the search continues; `None` at its end.
     pub fn search_reapable(
         &self,
         from: Search,

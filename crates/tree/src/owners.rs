@@ -49,7 +49,7 @@ impl OwnerKind {
     }
 
     /// Returns whether a node without children is due for deletion: a container that has had
-    /// children, or was not set for `max_never_used_ms` (0 for ever); a TTL node that was not set
+    /// children, or was not set for `max_never_used_ms` (0: no limit); a TTL node that was not set
     /// for its time to live.
     pub fn is_over(self, cversion: i32, idle_ms: i64, max_never_used_ms: i64) -> bool {
         match self {

@@ -1,9 +1,9 @@
-//! Applies transactions with what their leader has found out when it has checked them.
+//! The leader's fast path for applying a transaction, which reuses the work of preparing it.
 //!
 //! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to
 //! the tree, so that [`Tree::carry_out`] does neither again. Learners, replay and one of
-//! [`FULL_ONE_OF`] transactions take [`Tree::apply`], which trusts nobody and computes the digest
-//! from the tree.
+//! [`FULL_ONE_OF`] transactions take [`Tree::apply`], which repeats the lookups and computes the
+//! digest from the tree.
 
 use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, When};
 use crate::digest::NodeDigest;

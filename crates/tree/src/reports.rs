@@ -1,5 +1,5 @@
-//! Reads of the tree for operators. Each can be interrupted and taken up again, so that a report
-//! holds the tree only for a short slice.
+//! Tree scans for admin commands. Each is resumable, so that a long report holds the tree's lock
+//! only briefly at a time.
 
 use crate::owners::OwnerKind;
 use crate::tree::{Node, ROOT, Tree};
@@ -25,7 +25,7 @@ impl Tree {
     }
 
     /// Visits ephemeral nodes in the order of their owners, until `budget` is used up
-    /// ([`cost_of_path`]). Returns where the walk goes on; `None` at its end. The tree may change
+    /// ([`cost_of_path`]). Returns where the walk continues; `None` at its end. The tree may change
     /// between two calls: a node that stays is visited once.
     pub fn visit_all_ephemerals(
         &self,

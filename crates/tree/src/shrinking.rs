@@ -1,4 +1,4 @@
-//! Gives the memory of deleted nodes back, in short steps between which transactions go on.
+//! Releases the memory of deleted znodes incrementally, so that transactions can run in between.
 //!
 //! Nodes keep their slots, since plans and views refer to them. So a segment of 4,096 slots stays
 //! while one of them is in use. Everything else shrinks with the number of nodes.

@@ -1,4 +1,4 @@
-//! The nodes in their slots.
+//! The compact in-memory layout of znodes: fixed-size records, addressed by slot number.
 //!
 //! A node has 40 bytes here, its data in [`Contents`], and its name only in the list of its
 //! parent's children. Fields that most nodes do not need (children, a changed ACL, a `pzxid` of its

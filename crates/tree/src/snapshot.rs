@@ -70,7 +70,7 @@ impl From<io::Error> for LoadError {
 /// there. A reader with a buffer of a few hundred KiB is fastest.
 ///
 /// # Errors
-/// The source fails, or the body is damaged.
+/// The source fails, or the body is corrupt.
 pub fn load(reader: &mut impl io::BufRead, options: TreeOptions) -> Result<Tree, LoadError> {
     let (mut decoder, mut builder) = (Decoder::new(options, |_| {}), Builder::new(options));
     let mut piece = Piece::default();
@@ -603,7 +603,7 @@ struct NodeBytes<'a> {
 
 impl<'a> NodeBytes<'a> {
     /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete,
-    /// the terminator, or damaged: the slow path handles these.
+    /// the terminator, or corrupt: the slow path handles these.
     fn whole(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (length, rest) = bytes.split_first_chunk::<4>()?;
         let (path, rest) =

@@ -1,4 +1,4 @@
-//! Stores the nodes, and reads them.
+//! The in-memory data tree (ZooKeeper's `DataTree`): znode storage and lookups.
 //!
 //! Nodes are in slots (`slots`). A hash table finds a slot by the slot of the parent and the name.
 //!

@@ -1,4 +1,4 @@
-//! Writes the state at one zxid as the body of a snapshot, while transactions go on.
+//! Writes the state at one zxid as the body of a snapshot, while transactions continue.
 //!
 //! A view scans the slots of the tree, parents before their children. Before a transaction changes
 //! a slot that the scan has not reached, the old bytes are saved and written later (copy on write).
@@ -108,7 +108,7 @@ pub struct View {
 
 /// Size of the cache of paths.
 const PATHS: usize = 64;
-/// A chunk passes over as many vacant slots as it may have bytes, and at least this many.
+/// A chunk skips as many vacant slots as it may have bytes, and at least this many.
 const LEAST_VACANT: usize = 4096;
 
 impl View {
@@ -254,7 +254,7 @@ impl ActiveView {
 }
 
 impl Tree {
-    /// Begins a view of the present state, in constant time.
+    /// Begins a view of the current state, in constant time.
     pub fn begin_view(&mut self) -> View {
         let identity = Arc::new(());
         let acl_count = self.acls.known_count();

@@ -1,4 +1,5 @@
-//! The watches of one front's connections.
+//! The watch table for the client connections of one I/O thread (a *front*), like ZooKeeper's
+//! `WatchManager`.
 //!
 //! A watcher is the slot of a connection. Each watched path is stored once, with compact sets of
 //! its watchers. [`Watches::fire`] turns a [`Change`] into events. The front checks whether a
@@ -209,7 +210,7 @@ struct PathsOf {
     ids: IdSet,
     /// Size of `ids`, which a bitmap would have to add up.
     id_count: u32,
-    /// Where the removal of fired paths from `ids` goes on.
+    /// Where the removal of fired paths from `ids` continues.
     sweep_from: u32,
     /// Numbers of its watched paths, by [`Table`].
     counts: [u32; 2],
@@ -253,7 +254,7 @@ pub struct Watches {
     index: Option<(Arc<WatchIndex>, u8)>,
     /// See [`WatchSummary::connections`].
     listed_watchers: usize,
-    /// Watchers of the present event, and those that have already got it. Their memory is reused.
+    /// Watchers of the current event, and those that have already got it. Their memory is reused.
     fired: Vec<u32>,
     notified: Vec<u32>,
 }
@@ -497,8 +498,8 @@ impl Watches {
         self.remove_some(watcher, usize::MAX);
     }
 
-    /// Notes that a connection has ended. Its watches go on firing until [`Self::remove_some`] has
-    /// removed them all. Only then may its slot be reused, with a later generation.
+    /// Notes that a connection has ended. Its watches continue firing until [`Self::remove_some`]
+    /// has removed them all. Only then may its slot be reused, with a later generation.
     pub fn mark_closed(&mut self, watcher: u32, generation: u32) {
         if self.closed.len() <= watcher as usize {
             self.closed.resize(watcher as usize + 1, None);

@@ -1,4 +1,4 @@
-//! Certificates as the library has decoded them.
+//! A safe wrapper for X.509 certificates parsed by AWS-LC.
 
 use crate::key::PublicKey;
 use crate::owned::Owned;
@@ -37,8 +37,8 @@ impl Certificate {
         if certificate.has_idle_path_length() {
             certificate.remove_extension(lc::NID_basic_constraints);
         }
-        // People give an authority and its certificates the same subject. Unless key identifiers
-        // tell them apart, the library takes such a certificate for a root and seeks no issuer.
+        // People give a CA and its certificates the same subject. Unless key identifiers tell them
+        // apart, the library takes such a certificate for a root and seeks no issuer.
         if certificate.is_named_as_issuer_by(&certificate) {
             certificate.remove_extension(lc::NID_authority_key_identifier);
             // SAFETY: these are the functions for `X509_EXTENSION`. The certificate is not shared

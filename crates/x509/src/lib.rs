@@ -1,5 +1,5 @@
 //! Safe calls of the parts of AWS-LC that `aws-lc-rs` does not offer: the validation of a
-//! certificate path (RFC 5280), revocation lists, and signatures with every key that Java takes.
+//! certificate path (RFC 5280), CRLs, and signatures with every key that Java takes.
 //!
 //! This crate holds the `unsafe` code. It reads no file and no clock. Which paths are tried and who
 //! is trusted is decided by the crate `tls`.

@@ -1,4 +1,4 @@
-//! Ownership of the library's objects.
+//! An owning pointer that frees an AWS-LC object on drop.
 
 use std::ffi::c_long;
 use std::ptr::{self, NonNull};

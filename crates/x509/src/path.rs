@@ -93,7 +93,7 @@ fn stack(certificates: &[&Certificate]) -> Owned<lc::OPENSSL_STACK> {
     }
 }
 
-/// Overrules the library where it is stricter than RFC 5280 and Java. Returns 1 to go on.
+/// Overrules the library where it is stricter than RFC 5280 and Java. Returns 1 to continue.
 ///
 /// A chain that does not end in the anchor is refused before dates, lengths and extensions are
 /// looked at, so for those errors the last certificate of the chain is the anchor.

@@ -7,7 +7,7 @@ use crate::scope::{self, Reasons};
 use aws_lc_sys as lc;
 use std::{ptr, slice};
 
-/// A decoded revocation list. Nothing has checked its signature.
+/// A decoded CRL. Nothing has checked its signature.
 pub struct RevocationList(Owned<lc::X509_CRL>);
 
 // SAFETY: only the library changes a list: it sorts the entries at the first search, under a lock.

@@ -410,7 +410,7 @@ impl Client {
         }
     }
 
-    /// Ends the session for good: it has expired, or authentication has failed.
+    /// Ends the session permanently: it has expired, or authentication has failed.
     pub(super) fn end(&mut self, state: State, error: ErrorCode) {
         self.drop_link();
         self.state = state;

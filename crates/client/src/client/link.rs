@@ -1,4 +1,4 @@
-//! Bytes of the present connection, in both directions, and when they last flowed.
+//! The send and receive buffers of the current connection, and the times of their last activity.
 
 /// Capacity above which an empty buffer is freed.
 const KEPT_BYTES: usize = 256 * 1024;

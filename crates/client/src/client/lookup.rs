@@ -1,5 +1,5 @@
-//! Looks up the names of the hosts: before a round of attempts, and again from time to time while
-//! connected.
+//! Schedules DNS resolution of the server names: before each round of connection attempts, and
+//! periodically while connected.
 
 use super::{Client, NEVER_MS, Phase, Queued};
 use crate::servers::Update;
@@ -216,9 +216,9 @@ impl Client {
         }
     }
 
-    /// Leaves the present server for another one of the new list. As in C there is no session
-    /// event if that succeeds: the user sees the next CONNECTED. Otherwise the watchers hear of
-    /// it no later than they would of a silent server, which is before the session can expire.
+    /// Leaves the current server for another one of the new list. As in C there is no session event
+    /// if that succeeds: the user sees the next CONNECTED. Otherwise the watchers hear of it no
+    /// later than they would of a silent server, which is before the session can expire.
     fn move_to_another_server(&mut self) {
         if self.phase == Phase::Open {
             self.deadlines.begin_move(self.silence_ends_ms());

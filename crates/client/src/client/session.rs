@@ -1,8 +1,7 @@
-//! The session: what a new connection resumes it with, and the times that follow from its timeout.
+//! The session state needed to reconnect, and the timers derived from the session timeout.
 //!
-//! The times are those of the C client: 2/3 of the timeout without a byte from the server end a
-//! connection, 1/3 without sending calls for a ping, and 1/60 is the pause after all servers have
-//! failed.
+//! As in the C client, the read timeout is 2/3 of the session timeout, a ping is sent after 1/3
+//! without other traffic, and the back-off after all servers have failed is 1/60.
 
 use crate::operation::finish_frame;
 use crate::{Options, Password};
@@ -21,7 +20,7 @@ pub(super) struct Session {
     /// Whether a read-write server has confirmed the session. Read-only servers make up ids that no
     /// other one knows.
     is_confirmed: bool,
-    /// Whether the present server is read-only.
+    /// Whether the current server is read-only.
     pub is_read_only: bool,
     /// zxid of the newest reply. A server that is behind it refuses the session.
     pub last_zxid: i64,

@@ -1,4 +1,4 @@
-//! Rewrites one of Java's expressions for the engine.
+//! Translates a `java.util.regex` pattern into `fancy-regex` syntax.
 //!
 //! No flag and no literal is passed on as it is written. Flags are applied here, and literals
 //! become `\x{..}`, so nothing can take on a meaning that it has only in the engine's dialect.

@@ -1,5 +1,5 @@
-//! Makes the reply to one of Keeper's writes from its request and its plain transaction. The server
-//! of the client does that, whether or not it leads.
+//! Builds the reply to a ClickHouse Keeper write. Such a write is logged as an ordinary multi, so
+//! the client's server, leader or not, reconstructs the reply from the request and that multi.
 
 use super::Origin;
 use crate::frame;

@@ -1,11 +1,12 @@
-//! The watches of all fronts while a batch is applied. Only the fronts that it concerns are locked.
+//! Locks the watch tables while a batch of commits is applied. Each front (one per I/O thread) has
+//! its own table, which is locked only if the batch may trigger one of its watches.
 
 use crate::inbox::{ChangingWatches, FrontShared};
 use oxkeeper_tree::Change;
 use oxkeeper_tree::watches::{WatchIndex, Watches};
 use std::sync::Arc;
 
-/// A set of fronts has one bit for each.
+/// The watch tables of all fronts. Sets of fronts are bit masks.
 pub(super) struct Watching<'a> {
     shared: &'a [Arc<FrontShared>],
     index: Option<&'a WatchIndex>,
@@ -37,7 +38,7 @@ impl<'a> Watching<'a> {
         self.index.map_or(self.active, |index| index.fronts_for(change))
     }
 
-    /// Notes that a front has watches, which a read of this batch may have set.
+    /// Records that a front has watches, which a read of this batch may have set.
     pub fn activate(&mut self, front: usize) {
         self.active |= 1 << front;
     }

@@ -1,5 +1,5 @@
-//! Makes the audit lines of Keeper's writes. They are the lines that ZooKeeper has for the same
-//! changes, so a search for the path of a znode also finds its removal with a subtree.
+//! Builds audit log entries for ClickHouse Keeper writes. They match ZooKeeper's entries for the
+//! same changes, so a search for a znode's path also finds its deletion by a recursive removal.
 
 use super::{AuditLine, create_mode, mode_in_multi};
 use crate::request::{KeeperWrite, Part, WriteRequest};

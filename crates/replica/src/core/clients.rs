@@ -1,5 +1,9 @@
-//! The clients of a learner, and on a leader those that it has kept over an election until they
-//! write again.
+//! Maps the global sessions on a follower or observer to their connections, and collects the
+//! session heartbeats for the next report to the leader.
+//!
+//! The table survives elections. It tracks whether a client may have moved to another server, since
+//! its old connection must then not write (`newest-home`). A new leader keeps its own clients here
+//! until their first write.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
@@ -9,7 +13,7 @@ use oxkeeper_proto::{SessionId, Zxid, mutant};
 #[derive(Clone, Copy)]
 struct Attached {
     connection: ConnId,
-    /// The end of the log when the client came here.
+    /// The last logged zxid when the client connected.
     since: Zxid,
     /// The timeout of the connection, milliseconds. That of a resumed session may differ from the
     /// one in the tree.
@@ -25,7 +29,7 @@ pub(super) struct Clients {
     /// Sessions heard from since the last report to the leader, with their timeouts in
     /// milliseconds.
     touched: HashMap<SessionId, i32>,
-    /// Sessions kept over an election whose connections have not been found open since.
+    /// Sessions kept across an election whose connections have not yet been confirmed open.
     unproven: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
     strayed: HashSet<SessionId>,
@@ -95,20 +99,20 @@ impl Clients {
         old.map(|old| old.connection)
     }
 
-    /// Forgets a connection that has ended.
+    /// Removes a closed connection.
     pub fn detach(&mut self, session: SessionId, connection: ConnId) {
         if self.connection(session) == Some(connection) {
             self.remove(session);
         }
     }
 
-    /// Lets nobody write here for the session. Returns the connection that could.
+    /// Removes a session, so that no connection can write for it. Returns its connection.
     pub fn remove(&mut self, session: SessionId) -> Option<ConnId> {
         self.reset(session);
         self.attached.remove(&session).map(|old| old.connection)
     }
 
-    /// Requires all sessions to show that their clients are still here before they write.
+    /// Requires each connection to be confirmed open before its first write under the new leader.
     pub fn begin_term(&mut self) {
         self.unproven = self.attached.keys().copied().collect();
     }
@@ -118,7 +122,7 @@ impl Clients {
         !self.unproven.is_empty() && self.unproven.contains(&session)
     }
 
-    /// Notes that the session's connection was found open in this term.
+    /// Records that the session's connection was found open in this term.
     pub fn prove(&mut self, session: SessionId) {
         self.unproven.remove(&session);
     }
@@ -133,7 +137,7 @@ impl Clients {
         self.strayed.remove(&session);
     }
 
-    /// Notes that a write of the session was accepted from here.
+    /// Records that a write of the session was accepted from here.
     #[inline]
     pub fn wrote_here(&mut self, session: SessionId) {
         if !self.strayed.is_empty() {
@@ -141,7 +145,7 @@ impl Clients {
         }
     }
 
-    /// Notes that a write of the session was accepted from another server.
+    /// Records that a write of the session was accepted from another server.
     #[inline]
     pub fn wrote_elsewhere(&mut self, session: SessionId, zxid: Zxid) {
         if self.attached.get(&session).is_some_and(|attached| attached.since < zxid) {
@@ -149,7 +153,7 @@ impl Clients {
         }
     }
 
-    /// Notes that the session was resumed on another server.
+    /// Records that the session was resumed on another server.
     pub fn disown(&mut self, session: SessionId) {
         if let Some(attached) = self.attached.get_mut(&session) {
             attached.has_moved = !mutant!(MoveForgotten);

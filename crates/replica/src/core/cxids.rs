@@ -1,26 +1,25 @@
-//! The numbers by which a member recognises the transactions of its clients (`own-answer`,
-//! `done-once`).
+//! Assigns the cxids by which a server matches committed transactions to its clients' requests
+//! (`own-answer`, `done-once`).
 //!
-//! A transaction names a session and a cxid, and no connection. ZooKeeper takes the client's xid
-//! for the cxid. But a session that moves has two connections for a while, at two members, and many
-//! clients count from 1 on each. Each member could then take the other's transaction for the answer
-//! to its own request. So only the first connection of a session uses its xids. Later ones, and
-//! requests that are handed on to another leader, get negative numbers that contain the member's
-//! own.
+//! A transaction has a session id and a cxid, but no connection. ZooKeeper uses the client's xid as
+//! the cxid. However, a moving session briefly has connections to two servers, and many clients
+//! restart their xids at 1 on each. One server could then mistake the other's transaction for its
+//! own. So only a session's first connection uses its xids. Later connections, and requests resent
+//! to a new leader, get negative cxids that contain the server id.
 
 use super::Core;
 use crate::request::ConnId;
 use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::mutant;
 
-/// Bits of the counter in a cxid of our own.
+/// Width of the counter in a server-assigned cxid.
 const COUNTER_BITS: u32 = 23;
 
 #[derive(Default)]
 pub(super) struct Cxids {
     /// The open connections of a member that have resumed their sessions.
     resumed: HashSet<ConnId>,
-    /// The present request is handed on.
+    /// The current request is resent.
     is_handed_on: bool,
     counter: u32,
 }
@@ -49,8 +48,8 @@ impl Cxids {
 }
 
 impl Core {
-    /// Notes that a connection has resumed its session. A standalone server has no other member to
-    /// be confused with.
+    /// Records that a connection has resumed its session. A standalone server has no other member
+    /// to be confused with.
     pub(super) fn note_resumed(&mut self, connection: ConnId) {
         if !self.zab.is_standalone() {
             self.cxids.resumed.insert(connection);

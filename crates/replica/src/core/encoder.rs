@@ -1,4 +1,5 @@
-//! Encodes transactions with few allocations.
+//! Serializes transactions (header, body, digest) in a reused buffer, so that the leader does not
+//! allocate for each write.
 
 use crate::blocks::Blocks;
 use bytes::Bytes;
@@ -10,7 +11,7 @@ const SCRATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(super) struct Encoder {
-    /// The present transaction.
+    /// The current transaction.
     scratch: Vec<u8>,
     blocks: Blocks,
 }

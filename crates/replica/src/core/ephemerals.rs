@@ -1,4 +1,5 @@
-//! Limits the ephemeral paths of each session to what fits into the transaction that closes it.
+//! Limits the total path length of each session's ephemeral znodes. The closeSession transaction
+//! lists these paths, and no server could read it if it grew too large (ZOOKEEPER-4306).
 
 use super::CoreOptions;
 use crate::prepare::LENGTH_BYTES;
@@ -11,7 +12,7 @@ pub(super) struct EphemeralBudgets {
     limit: Option<usize>,
     /// Bytes that each session may still add. Sessions without ephemeral nodes have no entry.
     left: HashMap<SessionId, usize>,
-    /// Those of these sessions that have at some time used 80 % of their budget.
+    /// The sessions that have reached 80 % of their budget at some time.
     crowded: BTreeSet<SessionId>,
 }
 

@@ -1,7 +1,12 @@
-//! When sessions expire: only for their own silence, and a slice at a time.
+//! Expires global sessions on the leader.
 //!
-//! A session stays alive until its close is proposed. So among thousands that are due, one whose
-//! client returns before its turn lives on.
+//! A session must expire only because its client was silent. Expiry is therefore postponed after a
+//! process pause, while heartbeats may be unread, while the leader has no quorum, and while a
+//! learner's lease still allows it to serve the client.
+//!
+//! Sessions are closed in bounded batches (*slices*), and stay alive until their closeSession is
+//! proposed. When thousands are due at once, a client that returns before its batch keeps its
+//! session.
 
 use super::turns::Window;
 use super::{Core, Role};
@@ -14,24 +19,24 @@ use oxkeeper_zab::lease::LEAST_ANSWER_MS;
 use oxkeeper_zab::{Peer, Sid};
 use std::collections::VecDeque;
 
-/// The work of an expiry beside its znodes. Most of it is the line in the log.
+/// Fixed cost of expiring a session, in znodes. Most of it is the log message.
 pub(super) const EXPIRY_WORK: usize = 8;
 
-/// What is left of a learner's report.
+/// The unprocessed part of a learner's report of active sessions.
 struct Report {
     from: Sid,
     at_ms: u64,
     sessions: Vec<(SessionId, i32)>,
 }
 
-/// What holds expiries back in one term.
+/// The leader's state for pacing and postponing session expiry.
 #[derive(Default)]
 pub(super) struct Expiry {
-    /// Reports with more sessions than a slice. A few slices enter one, and a learner sends two in
-    /// a tick.
+    /// Reports too long for one slice. The queue stays short: a report takes a few slices, and a
+    /// learner sends two per tick.
     reports: VecDeque<Report>,
     window: Window,
-    /// Whether the last slice has left work, so that the timer is worth a look after each input.
+    /// Whether the last slice left work, so that the timer must be checked after each input.
     is_on: bool,
     /// When a quorum had last confirmed this leader, as of the last tick. `None` without leases.
     confirmed_ms: Option<u64>,
@@ -43,7 +48,7 @@ impl Expiry {
         self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + LEAST_ANSWER_MS)
     }
 
-    /// Enters up to `slice` reported sessions. Returns their number.
+    /// Touches up to `slice` reported sessions. Returns their number.
     fn enter_reports(&mut self, tracker: &mut SessionTracker, slice: usize) -> u64 {
         let mut left = slice;
         while left > 0
@@ -62,9 +67,9 @@ impl Expiry {
         (slice - left) as u64
     }
 
-    /// Notes when a quorum has last confirmed this leader. Without that, all servers run out of
-    /// their leases, and the clients that they disconnect have nowhere to go. So these sessions get
-    /// a full timeout when the quorum is back, as they would from a new leader.
+    /// Records when a quorum last confirmed this leader. Without a quorum all leases expire, and
+    /// the disconnected clients have no server to fail over to. Their sessions get a full timeout
+    /// when the quorum returns, as they would from a new leader.
     fn watch_quorum(&mut self, now: Now, zab: &Peer, tracker: &mut SessionTracker) {
         if zab.is_standalone() || !zab.has_lease() || mutant!(ExpiresWithoutQuorum) {
             self.confirmed_ms = None;
@@ -80,7 +85,7 @@ impl Expiry {
     }
 }
 
-/// The time that counts against sessions, global and local. Milliseconds of the monotonic clock.
+/// The monotonic clock for session expiry, adjusted for process pauses and unread heartbeats.
 pub(super) struct SessionClock {
     /// See [`Core::set_heard_through`].
     heard_through_ms: u64,
@@ -100,7 +105,7 @@ impl SessionClock {
         now.mono_ms.min(self.heard_through_ms)
     }
 
-    /// Notes a pause that ends now. Returns the part of it that no earlier call has covered.
+    /// Records a pause that ends now. Returns the part of it that no earlier call has covered.
     pub fn note_pause(&mut self, now: Now, since_ms: u64) -> u64 {
         let covered_ms = std::mem::replace(&mut self.postponed_until_ms, now.mono_ms);
         now.mono_ms.saturating_sub(since_ms.max(covered_ms))
@@ -130,22 +135,22 @@ impl Core {
             && self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
     }
 
-    /// Lets only those sessions expire from now on whose deadline is at or before this time:
-    /// whatever clients and learners had sent by then has reached the core. Without a call, that is
-    /// assumed of the present.
+    /// Declares that everything which clients and learners sent up to this time has reached the
+    /// core. Sessions with later deadlines do not expire yet. If this is never called, the current
+    /// time is used.
     pub fn set_heard_through(&mut self, through_ms: u64) {
         self.clock.heard_through_ms = through_ms;
     }
 
-    /// Returns the earliest deadline of a session that expires on this server, milliseconds of the
-    /// monotonic clock.
+    /// Returns the earliest deadline of a session that expires on this server, in monotonic
+    /// milliseconds.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let global = self.sessions().and_then(SessionTracker::next_expiry_ms);
         global.into_iter().chain(self.local.next_expiry_ms()).min()
     }
 
-    /// Returns whether expiries wait for earlier ones to be committed, or for a long report to be
-    /// entered.
+    /// Returns whether expiry waits for earlier closes to commit, or for a long report to be
+    /// processed.
     pub fn is_expiry_waiting(&self) -> bool {
         self.role.leader().is_some_and(|leader| {
             !leader.expiry.reports.is_empty() || leader.expiry.window.weight() >= self.slices.window
@@ -173,11 +178,11 @@ impl Core {
         self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);
     }
 
-    /// Ends a slice of the sessions whose time is up, unless a member's lease still covers them
+    /// Expires one slice of the timed-out sessions, except those that a server's lease still covers
     /// (`told-before-expiry`).
     ///
-    /// The peer counts a report as complete when it arrives, and that releases the member's lease
-    /// for the sessions which it does not name. So none may expire before all are entered.
+    /// Zab treats a learner's report as complete on arrival, which releases the lease for all
+    /// sessions not listed in it. So no session may expire until every report is fully processed.
     pub(super) fn expire(&mut self, now: Now, tree: &Tree) {
         let Role::Leading(leader) = &mut self.role else { return };
         self.work += leader.expiry.enter_reports(&mut leader.sessions, self.slices.slice);

@@ -1,5 +1,8 @@
-//! A leader that hands over prepares no more transactions. Requests that need one wait until its
-//! role has ended, and then meet the next role like new ones.
+//! Queues requests during a leadership transfer.
+//!
+//! The leader stops proposing so that its outstanding proposals can commit. Its own clients'
+//! requests wait here and are then handled like new requests in the next role. Learners resend
+//! theirs to the new leader. If the transfer is aborted, this leader handles both kinds.
 
 use super::leading::LearnerRequest;
 use super::{Core, Input, Role};
@@ -10,12 +13,12 @@ use oxkeeper_tree::Tree;
 /// A request that waits.
 pub(super) enum Held {
     Own(Input),
-    /// Belongs to a link that ends with the role.
+    /// Dropped if the transfer succeeds, since the learner resends it.
     Learner(LearnerRequest),
 }
 
 impl Core {
-    /// Keeps a request that needs a transaction while this leader hands over. Returns all other
+    /// Queues a request that needs a transaction during a leadership transfer. Returns other
     /// inputs.
     pub(super) fn hold_back(&mut self, input: Input) -> Option<Input> {
         let is_held = match input {
@@ -24,7 +27,7 @@ impl Core {
             Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
             _ => false,
         };
-        // What is due now is found again by the next leader.
+        // `Reap` can be dropped: the next leader finds the same container and TTL znodes.
         if !self.zab.is_draining() || !(is_held || matches!(input, Input::Reap { .. })) {
             return Some(input);
         }
@@ -34,8 +37,8 @@ impl Core {
         None
     }
 
-    /// As [`Self::hold_back`], for requests of learners. One may come in with the packet at which
-    /// the leader gives up handing over, and must not overtake those that still wait.
+    /// Like [`Self::hold_back`], for requests from learners. One may arrive just as the transfer is
+    /// aborted, and must not overtake those that are still queued.
     pub(super) fn hold_back_learner(&mut self, request: LearnerRequest) -> Option<LearnerRequest> {
         if (!self.zab.is_draining() && self.held.is_empty())
             || matches!(request, LearnerRequest::Touch(..))
@@ -46,7 +49,7 @@ impl Core {
         None
     }
 
-    /// Handles what has waited, once the role has ended or goes on after all.
+    /// Handles the queued requests after the transfer has completed or was aborted.
     pub(super) fn release_held(&mut self, now: Now, tree: &Tree) {
         if self.zab.is_draining() {
             return;
@@ -54,8 +57,8 @@ impl Core {
         for held in std::mem::take(&mut self.held) {
             match held {
                 Held::Own(input) => self.handle_in_turn(now, tree, input),
-                // The learner sends its requests to the next leader. This one must not carry them
-                // out, too.
+                // The learner sends its requests to the next leader. This one must not execute
+                // them, too.
                 Held::Learner(request) if matches!(self.role, Role::Leading(_)) => {
                     self.learner_request(now, tree, request)
                 }

@@ -1,4 +1,6 @@
-//! Entries of the queue in which requests wait for their commits. All answers leave it in order.
+//! Entries of the core's queue of outstanding requests. Each records what its request waits for and
+//! which client gets the reply. Replies leave the queue in FIFO order, even those that need no
+//! commit.
 
 use super::turns::Share;
 use crate::apply::Origin;
@@ -33,19 +35,19 @@ pub(super) struct InFlight {
     pub body: Bytes,
     /// Identities of the client, if the request may have to be sent again.
     pub identities: Option<Identities>,
-    /// Number of the request in its transaction.
+    /// The cxid in the request's transaction.
     pub cxid: i32,
     /// An earlier leader has failed while it had the request.
     pub was_handed_on: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,
-    /// What the tree need not find out about the transaction that was proposed here.
+    /// Lookups and digests cached from preparing the transaction on this server.
     pub plan: Option<Plan>,
     /// Session that this transaction opens.
     pub opens: Option<SessionId>,
     /// Session that this transaction closes.
     pub closes: Option<SessionId>,
-    /// What a heavy request or an expiry takes of its window.
+    /// Its reservation in the window that limits outstanding heavy writes or expiries.
     pub share: Option<Box<Share>>,
 }
 
@@ -112,7 +114,7 @@ impl InFlight {
         (self.session, self.cxid)
     }
 
-    /// Returns the operation that the transaction carries out.
+    /// Returns the operation that the transaction executes.
     pub fn op(&self) -> OpCode {
         self.origin.as_ref().map_or(OpCode::CREATE_SESSION, |origin| origin.op)
     }

@@ -1,5 +1,5 @@
-//! Checks transactions of other servers before they are logged or acknowledged. One that cannot be
-//! read would end this server at its commit, and again at every start.
+//! Validates transactions from other servers before they are logged or acknowledged. A malformed
+//! one would crash this server when it commits, and again on every restart.
 
 use super::{Core, Output};
 use crate::prepare::PrepareOptions;
@@ -37,7 +37,7 @@ impl fmt::Display for Unfit {
 }
 
 impl Core {
-    /// Passes a packet to the peer. If it contains an unfit transaction, the link is closed
+    /// Passes a packet to the peer. If it contains an invalid transaction, the link is closed
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
         self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
@@ -59,7 +59,7 @@ impl Core {
 
 /// Returns the transaction that a packet contains.
 fn transaction(packet: &Packet) -> Option<&[u8]> {
-    /// INFORMANDACTIVATE has the number of the next leader before the transaction.
+    /// INFORMANDACTIVATE has the next leader's server id before the transaction.
     const LEADER_BYTES: usize = 8;
     let data = packet.data.as_deref()?;
     match packet.kind {

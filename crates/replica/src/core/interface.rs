@@ -1,4 +1,5 @@
-//! What goes into the core and what comes out of it.
+//! The options, inputs, outputs and counters of the core state machine. The core performs no I/O:
+//! the server or the simulator feeds it [`Input`] events and executes its [`Output`] actions.
 
 use crate::apply::Commit;
 use crate::inbox::{Item, Service};
@@ -15,7 +16,7 @@ use std::sync::Arc;
 pub struct CoreOptions {
     /// Width of the buckets in which sessions expire, milliseconds (`tickTime`).
     pub tick_ms: u64,
-    /// Number of the server; 1 for a standalone server, as in Java.
+    /// The server id (`myid`); 1 for a standalone server, as in Java.
     pub sid: u8,
     /// How writes are checked.
     pub prepare: PrepareOptions,
@@ -35,7 +36,7 @@ pub struct CoreOptions {
     /// Time without a leader after which a member serves reads, milliseconds
     /// (`readonlymode.enabled`).
     pub read_only_after_ms: Option<u64>,
-    /// The reports to the leader, which the fronts read.
+    /// Counts the session reports sent to the leader. Shared with the fronts.
     pub reports: Arc<Reports>,
 }
 
@@ -53,7 +54,7 @@ pub enum LocalSessions {
     Upgraded,
 }
 
-/// Something that has happened.
+/// An event for the core to handle.
 #[derive(Debug)]
 pub enum Input {
     /// A client asks for a new session.
@@ -74,21 +75,21 @@ pub enum Input {
     },
     /// A client writes, calls `sync`, or closes its session.
     Write(Write),
-    /// A client was heard from, so its session lives on.
+    /// A session heartbeat: the client has sent something.
     Touch {
         /// Session of the client.
         session: SessionId,
         /// Timeout that its connection has negotiated, milliseconds.
         timeout_ms: i32,
     },
-    /// A connection has ended. Its session lives on.
+    /// A connection has closed. Its session stays valid.
     Detach {
-        /// Connection that has ended.
+        /// Connection that has closed.
         connection: ConnId,
         /// Its session.
         session: SessionId,
     },
-    /// The client of a connection has not left: answers [`Item::AskIfOpen`].
+    /// The connection is still open. The reply to [`Item::AskIfOpen`].
     StillOpen {
         /// The connection.
         connection: ConnId,
@@ -150,31 +151,31 @@ pub enum Input {
     },
     /// A link between learner and leader is established.
     LinkUp {
-        /// Number of the link.
+        /// Id of the quorum connection.
         link: LinkId,
     },
     /// A packet has arrived on a link.
     Packet {
-        /// Number of the link.
+        /// Id of the quorum connection.
         link: LinkId,
         /// The packet.
         packet: Packet,
     },
     /// The body of a snapshot has arrived completely.
     SnapshotReceived {
-        /// Number of the link.
+        /// Id of the quorum connection.
         link: LinkId,
     },
     /// A part of a snapshot has arrived, or a part of a catch-up was sent: the link is
     /// alive.
     Progress {
-        /// Number of the link.
+        /// Id of the quorum connection.
         link: LinkId,
     },
     /// The process did not run between `since_ms` and now, so clients could not be heard. Comes
     /// before [`Input::Tick`].
     Stalled {
-        /// Beginning of the pause, milliseconds of the monotonic clock.
+        /// Beginning of the pause, in monotonic milliseconds.
         since_ms: u64,
     },
     /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps
@@ -182,13 +183,13 @@ pub enum Input {
     CutRefused,
     /// A link has ended.
     LinkDown {
-        /// Number of the link.
+        /// Id of the quorum connection.
         link: LinkId,
     },
-    /// This server is to hand over if it leads. If it follows and is to lead, it asks its leader.
-    /// Requests that need a transaction wait until the leader's role has ended.
+    /// Starts a leadership transfer. A follower that is the target asks its leader for it. Requests
+    /// that need a transaction wait until the transfer is over.
     HandOver {
-        /// What it does afterwards.
+        /// What this server does after the transfer.
         departure: Departure,
         /// The follower that is to lead; `None` for any.
         to: Option<Sid>,
@@ -218,7 +219,7 @@ impl Input {
     }
 }
 
-/// Something to do, in the order of the outputs.
+/// An action for the caller. Actions must be executed in order.
 #[derive(Debug)]
 pub enum Output {
     /// Append a transaction to the log; answered by [`Input::LogSynced`] or [`Input::LogRefused`].
@@ -228,11 +229,11 @@ pub enum Output {
         /// Its bytes.
         payload: Bytes,
     },
-    /// For the owner of the files, in one order with [`Output::Append`].
+    /// A storage operation, ordered with [`Output::Append`].
     Disk(DiskStep),
-    /// For the owner of the connections between servers.
+    /// An operation on the quorum or election connections.
     Peer(PeerStep),
-    /// For both of them.
+    /// A configuration change, which affects both storage and those connections.
     Config(ConfigStep),
     /// Pass these to [`apply`](crate::apply::apply), in order; answered by [`Input::Applied`].
     Apply(Vec<Commit>),
@@ -251,7 +252,7 @@ pub enum Output {
     CatchUp,
 }
 
-/// Counters since the start, for metrics.
+/// Counters since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CoreCounts {
     /// Transactions begun, including refused ones.
@@ -262,9 +263,9 @@ pub struct CoreCounts {
     pub expired: u64,
     /// Connections of clients that were kept when a role ended.
     pub kept: u64,
-    /// Requests that were handed on to another leader.
+    /// Requests that were resent to another leader.
     pub handed_on: u64,
-    /// Inputs of clients that have waited for their turn.
+    /// Client inputs that the scheduler for heavy writes has delayed.
     pub delayed: u64,
     /// Changes of nodes prepared.
     pub changes_queued: u64,

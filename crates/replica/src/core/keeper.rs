@@ -1,5 +1,5 @@
-//! The core's part of Keeper's dialect ([`crate::keeper`]): it tells the fronts what the leader can
-//! carry out, and sends no leader anything else (`only-to-speakers`).
+//! Tracks which ClickHouse Keeper extensions ([`crate::keeper`]) the current leader supports. The
+//! fronts offer clients only those, and a learner forwards no others (`only-to-speakers`).
 
 use super::{Core, Role};
 use crate::apply::Origin;
@@ -19,7 +19,7 @@ impl Core {
         self.dialect.set_leader(self.features_of_leader());
     }
 
-    /// Publishes what the leader of a new role can carry out. The fronts read it when they are told
+    /// Publishes what the leader of a new role can execute. The fronts read it when they are told
     /// to serve.
     pub(super) fn review_dialect(&self, tree: &Tree) {
         self.dialect.set_leader(self.features_of_leader());
@@ -42,7 +42,7 @@ impl Core {
         }
     }
 
-    /// Returns whether the leader can carry out one of Keeper's writes.
+    /// Returns whether the leader can execute a ClickHouse Keeper write.
     #[cold]
     pub(super) fn leader_knows(&self, op: OpCode, body: &[u8]) -> bool {
         self.features_of_leader().is_some_and(|known| {
@@ -50,12 +50,12 @@ impl Core {
         })
     }
 
-    /// Closes the connection of a write that the leader does not know.
+    /// Closes the connection of a write that the leader does not support.
     ///
-    /// The front closes it too, but may have submitted the write before it has heard of this
-    /// leader. ZooKeeper's leader would drop the write without a transaction, and the learner would
-    /// wait for that with all its other clients' writes. The session is taken from the connection,
-    /// so that no write behind this one is carried out in its place.
+    /// The front closes it too, but may have submitted the write before it learned of this leader.
+    /// A ZooKeeper leader would drop the write without a transaction, which would block all later
+    /// writes of this learner. The session is detached so that the connection's later writes do not
+    /// run either.
     #[cold]
     pub(super) fn withhold(&mut self, origin: Origin) {
         let Origin { session, connection, .. } = origin;
@@ -70,7 +70,7 @@ impl Core {
     }
 }
 
-/// Returns about how many znodes one of Keeper's writes changes or looks at.
+/// Returns about how many znodes a ClickHouse Keeper write changes or looks at.
 #[inline(never)]
 pub(super) fn weight(tree: &Tree, op: OpCode, body: &[u8]) -> usize {
     let write = KeeperWrite::read(op, &mut Reader::with_max_length(body, i32::MAX));

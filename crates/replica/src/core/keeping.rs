@@ -1,5 +1,5 @@
-//! Clients and their requests between two leaders. Connections stay open, reads go on, and what
-//! needs a leader waits.
+//! Keeps clients connected during a leader failover. Reads continue, and requests that need a
+//! leader wait for the next one.
 //!
 //! ZooKeeper closes all connections at an election. Here the clients are *kept*, and the queue of
 //! their requests outlives the role:
@@ -11,7 +11,7 @@
 //! 3. [`Core::settle`] checks that no other request in flight can ever be committed. If it cannot
 //!    tell, all clients are disconnected.
 //! 4. [`Core::resume`] asks the fronts which connections are still open, and [`Core::still_open`]
-//!    hands their requests on to the new leader.
+//!    resends their requests to the new leader.
 //!
 //! `docs/internals/kept-clients.md` has the invariants.
 
@@ -31,45 +31,45 @@ use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use oxkeeper_zab::{DiskStep, ElectionCause, Tenure};
 use std::collections::BTreeMap;
 
-/// The largest request that goes to the successor of a crashed leader, with the identities of its
-/// client.
+/// Maximum size, including auth identities, of a request that is resent after a leader crash.
 const MOST_HANDED_ON_BYTES: usize = 64 << 10;
-/// How long the clients of a reloaded member wait without the prospect of a leader, milliseconds.
-/// A working leader is none before it has answered, and the new process first has to resolve
-/// names, connect to the others and log in.
+/// How long clients wait after a reload while no leader or election quorum is reachable. It is
+/// longer than usual because the new process must first resolve names, connect to its peers and
+/// authenticate.
 const RELOADED_PATIENCE_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
 enum Held {
-    /// `is_again`: an earlier leader has got it and has not carried it out. `is_suspect`: such a
-    /// leader has failed.
+    /// `is_again`: it was sent to an earlier leader, which did not commit it. `is_suspect`: that
+    /// leader failed, possibly because of this request.
     Write { write: Write, is_again: bool, is_suspect: bool },
-    /// An earlier leader has got it, and no other one will (`handed-on-once`). Its connection is
-    /// closed, as by ZooKeeper.
+    /// It was sent to an earlier leader and must not be resent (`handed-on-once`). Its connection
+    /// is closed, as ZooKeeper would do.
     Dropped,
     /// Its answer is known, but must not overtake an earlier write of the connection.
     Answer(InFlight),
 }
 
-/// What waits for a leader. The back-pressure on the connections bounds it.
+/// Failover state: deadlines, and the requests that wait for a leader. Back-pressure on the
+/// connections bounds its size.
 #[derive(Default)]
 pub(super) struct Keeping {
     /// How long clients are kept after a leader was last confirmed, milliseconds; 0: not at all.
     limit_ms: u64,
-    /// When all clients are disconnected unless a leader is found, milliseconds of the monotonic
-    /// clock. `Some` while clients wait for a leader.
+    /// When all clients are disconnected unless a leader is found, in monotonic milliseconds.
+    /// `Some` while clients wait for a leader.
     until_ms: Option<u64>,
-    /// How long they are kept without the prospect of a leader, milliseconds.
+    /// How long clients are kept while no leader or election quorum is reachable.
     patience_ms: u64,
-    /// After a role without a lease: sessions that another leader may end earlier, by the time when
-    /// their clients are disconnected.
+    /// Sessions by disconnect deadline. Used after a role without a lease, when a leader could
+    /// expire them before `until_ms`.
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
     /// Whether they went through an observer master.
     was_fed: bool,
-    /// The last transaction that was given to the tree.
+    /// The last zxid passed to the tree.
     committed: Zxid,
     /// Held requests to open or resume a session.
     session_requests: Vec<Input>,
@@ -77,12 +77,13 @@ pub(super) struct Keeping {
     /// The clients come from the process before a reload, and this one has not served yet. They
     /// are kept whatever `limit_ms` says, and none of their requests was in flight.
     is_reloaded: bool,
-    /// Why the role has ended whose clients are kept.
+    /// Why the last serving role ended.
     cause: Option<ElectionCause>,
 }
 
 impl Keeping {
-    /// Whether clients outlast a role that has not served, and new ones wait for a leader.
+    /// Whether clients stay connected through failed election attempts, and new ones wait for a
+    /// leader.
     fn is_on(&self) -> bool {
         self.limit_ms > 0 || self.is_reloaded || self.is_transfer()
     }
@@ -94,7 +95,7 @@ impl Keeping {
     }
 }
 
-/// Settings and time.
+/// Settings and timers.
 impl Core {
     /// Keeps clients connected for up to `limit_ms` after a leader was last confirmed, and lets new
     /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
@@ -131,7 +132,7 @@ impl Core {
         next_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
     }
 
-    /// Disconnects clients that have waited for too long, or have no prospect of a leader
+    /// Disconnects clients that have waited too long, or if no election can succeed
     /// (`waiting-can-pay`).
     pub(super) fn end_waiting(&mut self, now: Now) {
         while let Some(entry) =
@@ -160,8 +161,8 @@ impl Core {
 
 /// The end of a role.
 impl Core {
-    /// Ends the role. Its clients stay connected if the next leader can tell what has become of
-    /// their requests.
+    /// Ends the role. Its clients stay connected if the outcome of their requests can be determined
+    /// under the next leader.
     pub(super) fn end_role(&mut self, now: Now, tree: &Tree, reason: &str) {
         self.leave_role(now, tree, reason);
         // The first report to the next leader names all kept sessions. It may have counted their
@@ -217,12 +218,12 @@ impl Core {
         self.outputs.push_back(Output::Serve(Service::Kept));
     }
 
-    /// Bounds how long clients are kept that no lease has covered.
+    /// Limits how long clients are kept after a role without a lease.
     ///
-    /// A new leader gives each session its whole timeout, so two thirds of it are safe while an
-    /// election is on. A leader that stays counts on from its last report of the session, which may
-    /// be half a timeout old already. So little of the rest may be spent on finding out whether
-    /// there is an election.
+    /// A new leader restarts each session's timeout, so waiting two thirds of it is safe during an
+    /// election. But if the old leader is still active, it counts from the session's last report,
+    /// which may already be half a timeout old. That leaves little time to find out whether there
+    /// is an election.
     fn bound_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
         for (session, own_ms) in self.clients.sessions() {
             let Some(timeout_ms) =
@@ -269,7 +270,7 @@ impl Core {
                 self.close(connection);
             }
         }
-        // The fronts have told this leader whom they have heard. The next one has to learn it anew.
+        // Makes the fronts touch their sessions again, for the next leader.
         self.options.reports.begin();
     }
 
@@ -352,7 +353,7 @@ impl Core {
     }
 }
 
-/// What clients want while there is no leader.
+/// Client requests while there is no leader.
 impl Core {
     /// Holds a request to open or resume a session, or refuses it if clients do not wait here.
     pub(super) fn hold_session_request(&mut self, connection: ConnId, request: Input) {
@@ -407,7 +408,7 @@ impl Core {
             == Some(connection)
     }
 
-    /// Drops the requests of a connection that has ended.
+    /// Drops the requests of a connection that has closed.
     pub(super) fn drop_held(&mut self, session: SessionId, connection: ConnId) {
         // Its client may have resumed the session elsewhere, which this request would undo.
         if let Role::Learning(learning) = &mut self.role {
@@ -424,7 +425,7 @@ impl Core {
     }
 }
 
-/// The next leader.
+/// Resuming under the next leader.
 impl Core {
     /// Returns whether a transaction of the next leader's history is that of the oldest undecided
     /// write. If so, the entries before that write are answered.
@@ -503,7 +504,7 @@ impl Core {
         self.keeping.was_fed = self.zab.is_fed();
     }
 
-    /// Returns whether the history here shows what became of every request in flight
+    /// Returns whether the local history shows the outcome of every request in flight
     /// (`settled-first`).
     fn is_settled(&self) -> bool {
         if self.keeping.is_reloaded {
@@ -513,7 +514,7 @@ impl Core {
         }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
         // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
-        // the old leader may still carry the request out, and handing it on would do it twice.
+        // the old leader may still commit the request, and resending it would execute it twice.
         let is_later_epoch = self.zab.epoch() > self.keeping.epoch;
         (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
     }
@@ -552,21 +553,21 @@ impl Core {
             }
         }
         // A client may have closed its connection and moved on while the close is still unread.
-        // Only its front can tell, so nothing is handed on before that has looked (`newest-home`).
+        // Only its front can tell, so nothing is resent before it has checked (`newest-home`).
         for connection in self.keeping.held.keys().copied().collect::<Vec<_>>() {
             self.ask_if_open(connection);
         }
     }
 
-    /// Lets clients in that have waited, when everything committed is applied.
+    /// Admits the waiting clients once everything committed is applied.
     pub(super) fn let_in(&mut self) {
         self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
     }
 
-    /// Holds a request in flight that the last leader has not carried out, and never will.
+    /// Holds a request in flight that the last leader has not executed, and never will.
     fn hold_again(&mut self, mut entry: InFlight) {
-        // The front's answer may have to wait for room in the window, which this entry must not
-        // take meanwhile.
+        // Releases its share of the heavy-write window. Otherwise it could block the `StillOpen`
+        // input that it waits for.
         entry.share = None;
         if let Awaits::Returned(connection) = entry.awaits {
             let outcome = Outcome::EarlierWritesApplied { connection };
@@ -586,7 +587,7 @@ impl Core {
         if !self.is_here(session, connection) {
             return self.forget_write(connection);
         }
-        // `handed-on-once`: the request may be the reason why the last leader has failed. Handed on
+        // `handed-on-once`: the request may be the reason why the last leader has failed. Resent
         // without a limit, it would bring down one leader after the other. A large one is the most
         // likely to cause a crash. It does not cause silence, since heartbeats bypass requests.
         let was_handed_on = entry.was_handed_on && !mutant!(HandedOnAgain);
@@ -609,15 +610,15 @@ impl Core {
         self.keeping.held.entry(connection).or_default().push(held);
     }
 
-    /// Hands on the held requests of a connection that its front has found open.
+    /// Resends the held requests of a connection that its front has confirmed open.
     pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
         if !matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             return;
         }
         let is_dropped = |held: &Held| matches!(held, Held::Dropped);
         if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
-            // The requests stay here until the connection has ended, so that none behind the
-            // dropped one is carried out.
+            // The requests stay here until the connection has closed, so that none behind the
+            // dropped one is executed.
             info!(
                 "Closing a client connection after a leader change: its pending request is too \
                  large to resend, or was already sent to two leaders that failed"
@@ -662,7 +663,7 @@ impl Core {
         self.cxids.set_handed_on(false);
     }
 
-    /// Keeps a request that was proposed here until it is answered.
+    /// Stores the request of the latest proposal, in case it must be resent to a new leader.
     #[inline]
     pub(super) fn remember_request(&mut self, body: Bytes, identities: crate::request::Identities) {
         if !self.zab.is_standalone()

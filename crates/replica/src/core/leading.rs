@@ -1,5 +1,6 @@
-//! The core of a leader: checks writes, makes transactions of them and proposes these. Global
-//! sessions expire here and nowhere else. A standalone server is a leader without learners.
+//! Request processing on the leader: validates writes from its own clients and from learners,
+//! proposes them as transactions, and answers them on commit. Only the leader creates, moves and
+//! expires global sessions. A standalone server is a leader without learners.
 
 use super::downgrade::Downgrade;
 use super::expiry::Expiry;
@@ -35,7 +36,7 @@ pub(super) enum LearnerRequest {
     Forwarded(Forwarded),
     /// The learner, and the sessions that it has heard from, with their timeouts in milliseconds.
     Touch(Sid, Vec<(SessionId, i32)>),
-    /// The question whether a session that a client wants to resume is alive, with the timeout in
+    /// Asks whether a reconnecting client's session is still valid, with its timeout in
     /// milliseconds.
     Revalidate(LinkId, SessionId, i32),
 }
@@ -50,8 +51,7 @@ pub(super) struct Forwarded {
     pub auth: Vec<AuthId>,
 }
 
-/// A client whose session is unknown here. It gets this answer when a quorum has confirmed this
-/// leader.
+/// A pending "session expired" reply. It is sent once a quorum has confirmed this leader.
 pub(super) struct Denial {
     session: SessionId,
     pub asker: Owner,
@@ -97,7 +97,7 @@ impl Core {
         self.review_dialect(tree);
     }
 
-    /// Adds the counters of a term that ends to those since the start.
+    /// Adds the counters of a term that ends to those since startup.
     pub(super) fn count_term(&mut self, preparer: &mut Preparer) {
         self.work += preparer.work();
         preparer.move_over_quota_to(&mut self.over_quota);
@@ -564,9 +564,8 @@ impl Core {
         self.role.leading().committed = commits;
     }
 
-    /// Takes the first commits, as long as they are those of the requests at the head of the queue
-    /// and change no session. Does the same for them as [`Core::commit_own`], without moving each
-    /// entry of the queue.
+    /// Fast path of [`Core::commit_own`] for a run of commits that match the head of the queue and
+    /// neither open nor close a session. It avoids moving each entry.
     fn commit_writes(&mut self, commits: &mut VecDeque<(Zxid, Bytes)>) {
         let count = self
             .in_flight
@@ -626,7 +625,7 @@ impl Core {
 
     /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
     /// with an error. Sessions that they would have opened are closed; sessions that they would
-    /// have closed live on.
+    /// have closed stay valid.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });

@@ -1,5 +1,8 @@
-//! The core of a learner (follower or observer). Writes of its clients go to the leader in one
-//! queue. A committed transaction answers the first of them if session, cxid and content match.
+//! Request processing on a follower or observer: forwards writes to the leader, revalidates
+//! sessions and reports their heartbeats.
+//!
+//! Forwarded writes wait in one FIFO queue. A committed transaction answers the oldest if session,
+//! cxid and content match.
 
 use super::downgrade::Downgrade;
 use super::{Awaits, Core, InFlight, Role, draw_session};
@@ -28,7 +31,7 @@ pub(super) struct Learning {
 pub(super) struct Revalidation {
     pub connection: ConnId,
     pub timeout_ms: i32,
-    /// The connection has ended. The entry stays, since answers are matched by their order.
+    /// The connection has closed. The entry stays, since answers are matched by their order.
     pub is_abandoned: bool,
 }
 
@@ -77,8 +80,8 @@ impl Core {
     }
 
     /// Asks the leader whether a session that a client wants to resume is alive. The session's
-    /// earlier connection here may no longer write: behind this question, the leader would take its
-    /// writes for those of the new connection.
+    /// earlier connection here may no longer write: after the revalidation, the leader would
+    /// mistake its writes for those of the new connection.
     pub(super) fn revalidate(&mut self, connection: ConnId, session: SessionId, timeout_ms: i32) {
         let request = Revalidation { connection, timeout_ms, is_abandoned: false };
         self.learning().returning.entry(session).or_default().push_back(request);
@@ -145,7 +148,7 @@ impl Core {
 /// Writes.
 impl Core {
     /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would
-    /// end a Java leader.
+    /// crash a Java leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
@@ -202,9 +205,9 @@ impl Core {
         });
     }
 
-    /// Applies a committed transaction, and answers the first request in flight if it was the
-    /// cause. Without a role it is one of the next leader's history, and the request was sent to
-    /// the last one.
+    /// Applies a committed transaction, and answers the oldest request in flight if it matches.
+    /// During catch-up the transaction comes from the new leader's history, while the request was
+    /// sent to the previous leader.
     pub(super) fn commit_foreign(&mut self, zxid: Zxid, payload: Bytes) {
         self.answer_ready();
         let header = TxnHeader::read(&mut Reader::new(&payload))
@@ -220,8 +223,8 @@ impl Core {
         let entry = if is_ours { self.in_flight.pop_front() } else { None };
         let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opens.is_some());
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
-        // A connection at a member on ZooKeeper uses its own xids, also after it has taken the
-        // session over from here.
+        // A ZooKeeper server uses the client's xids as cxids even after the session has moved
+        // there, so session and cxid can match by accident.
         let is_strange =
             entry.as_ref().is_some_and(|entry| !outcome::fits(entry.op(), &entry.body, &payload));
         let mut origin = entry.and_then(|entry| entry.origin);

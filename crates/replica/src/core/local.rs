@@ -141,7 +141,7 @@ impl Core {
         self.answer(ErrorCode::OK, origin);
     }
 
-    /// Ends a slice of the local sessions whose time is up.
+    /// Expires one slice of the timed-out local sessions.
     pub(super) fn expire_local(&mut self, now: Now) {
         let through_ms = self.clock.expires_through_ms(now);
         for _ in 0..self.slices.slice.div_ceil(EXPIRY_WORK) {

@@ -1,7 +1,8 @@
-//! The core of a server: writes, sessions and the order of everything, as one deterministic state
-//! machine.
+//! The write path and session management of a server, as one deterministic state machine. It does
+//! the work of ZooKeeper's request processors and session tracker, but has no threads or I/O, so
+//! the simulator can run it.
 //!
-//! Pass what happens to [`Core::handle`], then carry out all outputs of [`Core::poll`] in order,
+//! Pass what happens to [`Core::handle`], then execute all outputs of [`Core::poll`] in order,
 //! before the next input. [`Effects`](crate::effects::Effects) has that loop. Call [`Core::handle`]
 //! with [`Input::Tick`] when [`Core::next_timer_ms`] is due. The core has no files: it asks for a
 //! log record with [`Output::Append`], and only [`Input::LogSynced`] makes a commit possible.
@@ -12,19 +13,19 @@
 //! | module | content |
 //! |---|---|
 //! | `role` | the roles, and the state that only a leader has |
-//! | `leading` | a leader, or a server alone: sessions, proposals and commits |
+//! | `leading` | leader or standalone server: sessions, proposals and commits |
 //! | `preparer`, `ephemerals` | how a leader turns writes into transactions |
 //! | `learning` | a follower or observer: writes go to the leader |
-//! | `keeping` | clients and requests between two leaders |
-//! | `reading` | a member without a leader: only reads are served |
-//! | `handing_over` | a leader that ends its role as planned |
-//! | `reloading` | sessions and clients from one process to the next |
-//! | `turns` | heavy writes, which wait for their turn |
+//! | `keeping` | keeping clients connected during a failover |
+//! | `reading` | read-only mode |
+//! | `handing_over` | requests during a leadership transfer |
+//! | `reloading` | exporting and importing sessions for a reload |
+//! | `turns` | fair scheduling of heavy writes |
 //! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
 //! | `returning` | clients that resume their sessions |
-//! | `cxids` | the numbers by which members recognise the transactions of their clients |
-//! | `incoming` | checks of what other servers send |
+//! | `cxids` | matching transactions to client requests |
+//! | `incoming` | validating transactions from other servers |
 //!
 //! [`oxkeeper_zab::Peer`] decides who leads and what is committed.
 
@@ -84,21 +85,21 @@ pub struct Core {
     schemes: Arc<Schemes>,
     zab: Peer,
     role: Role,
-    /// Clients of a learner, and on a leader those kept over its election.
+    /// Clients of a learner, and on a leader those kept across its election.
     clients: Clients,
     keeping: Keeping,
     cxids: Cxids,
     dialect: Arc<crate::keeper::Dialect>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
-    /// When reads are served if no leader is found before, milliseconds of the monotonic clock.
+    /// When reads are served if no leader is found before, in monotonic milliseconds.
     read_only_at_ms: Option<u64>,
     next_session: SessionId,
     /// Requests without an answer, in order. The back-pressure on connections bounds it, also for
     /// those of learners.
     in_flight: VecDeque<InFlight>,
-    /// Requests that wait for the end of a hand-over. The back-pressure on connections bounds them,
-    /// too.
+    /// Requests that wait for the end of a leadership transfer. The back-pressure on connections
+    /// bounds them, too.
     held: Vec<Held>,
     slices: Slices,
     turns: Turns,
@@ -171,13 +172,13 @@ impl Core {
         self.checks_eagerly = on;
     }
 
-    /// Replaces [`Slices::USUAL`]. With small slices, the short writes of a test take the ways of
-    /// heavy ones.
+    /// Replaces [`Slices::USUAL`]. With small slices, the short writes of a test exercise the code
+    /// for heavy ones.
     pub fn set_slices(&mut self, slices: Slices) {
         self.slices = slices;
     }
 
-    /// Frees the room that a burst of writes has left.
+    /// Frees the spare capacity that a burst of writes has left.
     pub fn shrink(&mut self, tree: &Tree) {
         self.forget_applied(tree);
         if let Role::Leading(leader) = &mut self.role {
@@ -188,7 +189,7 @@ impl Core {
     }
 }
 
-/// What the server shows and measures.
+/// Status and metrics.
 impl Core {
     /// Returns the global sessions, which only a leader tracks.
     pub fn sessions(&self) -> Option<&SessionTracker> {
@@ -205,7 +206,7 @@ impl Core {
         matches!(self.role, Role::ReadOnly)
     }
 
-    /// Counters since the start.
+    /// Counters since startup.
     pub fn counts(&self) -> CoreCounts {
         let mut counts = CoreCounts { peer: self.zab.counts(), ..self.counts };
         if let Some(leader) = self.role.leader() {
@@ -228,7 +229,7 @@ impl Core {
     }
 
     /// Returns when the first of those requests arrived, if a client of this server waits for it,
-    /// milliseconds of the monotonic clock.
+    /// in monotonic milliseconds.
     pub fn oldest_in_flight_ms(&self) -> Option<u64> {
         Some(self.in_flight.front()?.origin.as_ref()?.received_ms)
     }
@@ -249,7 +250,7 @@ impl Core {
         &self.zab
     }
 
-    /// Resets the sizes of proposals, as the word `srst` does: see [`oxkeeper_zab::LeaderView`].
+    /// Resets the sizes of proposals, as `srst` does: see [`oxkeeper_zab::LeaderView`].
     pub fn forget_proposal_sizes(&mut self) {
         self.zab.forget_proposal_sizes();
     }
@@ -261,9 +262,9 @@ impl Core {
     }
 }
 
-/// The loop of the caller.
+/// The interface for the caller's event loop.
 impl Core {
-    /// Returns when [`Input::Tick`] is due, milliseconds of the monotonic clock.
+    /// Returns when [`Input::Tick`] is due, in monotonic milliseconds.
     pub fn next_timer_ms(&self) -> Option<u64> {
         self.next_work_ms()
             .into_iter()
@@ -279,31 +280,31 @@ impl Core {
         self.next_expiry_ms().into_iter().chain(self.next_turn_ms()).min()
     }
 
-    /// Returns whether a tick has to go on with work that was begun.
+    /// Returns whether a tick has to continue with work that was begun.
     #[inline]
     pub fn has_work_left(&self, now_ms: u64) -> bool {
         self.next_turn_ms().is_some() || self.has_expiries_left(now_ms)
     }
 
-    /// Returns a count of the work since the start, of which a changed znode is about one. A caller
-    /// with many inputs uses it to release the core in time.
+    /// Returns the total work since startup; changing a znode counts about 1. A caller with many
+    /// inputs uses it to bound how long it holds the core's lock.
     #[inline]
     pub fn work(&self) -> u64 {
         self.work + self.role.leader().map_or(0, |leader| leader.preparer.work())
     }
 
-    /// Returns the next thing to do.
+    /// Returns the next action for the caller.
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Takes the memory of an [`Output::Apply`] back, for the next one.
+    /// Takes back the vector of an [`Output::Apply`] to reuse its allocation.
     pub fn reuse(&mut self, commits: Vec<Commit>) {
         self.outputs.reuse(commits);
     }
 
-    /// Handles something that has happened. `tree` is the committed state.
+    /// Handles an event. `tree` is the committed state.
     pub fn handle(&mut self, now: Now, tree: &Tree, input: Input) {
         if self.may_have_to_wait(&input) {
             self.admit(now, tree, input);
@@ -333,7 +334,7 @@ impl Core {
         }
     }
 
-    /// Keeps writes out of the large function that takes every input.
+    /// Fast path for writes, which bypasses the large match in `dispatch_any`.
     #[inline(always)]
     fn dispatch(&mut self, now: Now, tree: &Tree, input: Input) {
         match input {
@@ -385,7 +386,8 @@ impl Core {
                 self.zab.handle(at, Zab::Tick);
                 self.poll_zab(now, tree);
                 self.end_waiting(now);
-                // What has waited for the end of a hand-over is older than what waits for its turn.
+                // Requests queued during a leadership transfer are older than those in the
+                // scheduler.
                 self.finish_input(now, tree);
                 self.take_turns(now, tree);
             }
@@ -489,7 +491,7 @@ impl Core {
         }
     }
 
-    /// Has a commit applied, together with those that came directly before it.
+    /// Queues a commit, batched with those directly before it.
     #[inline]
     fn add_commit(&mut self, commit: Commit) {
         self.outputs.commits().push(commit);
@@ -651,7 +653,7 @@ impl Core {
         }
     }
 
-    /// Shows the configuration in force in `/zookeeper/config`. An election or a leader may have
+    /// Shows the active configuration in `/zookeeper/config`. An election or a leader may have
     /// changed it without a transaction.
     fn show_config(&mut self, now: Now) {
         let config = self.zab.config();

@@ -1,4 +1,5 @@
-//! The queue of the core's outputs. Consecutive commits form one [`Output::Apply`].
+//! Queues the core's outputs until the caller polls them. Consecutive commits are merged into one
+//! [`Output::Apply`], so that they can be applied as a batch.
 
 use super::Output;
 use crate::apply::Commit;
@@ -8,7 +9,7 @@ use std::collections::VecDeque;
 #[derive(Default)]
 pub(super) struct Outputs {
     queue: VecDeque<Output>,
-    /// Memory for the next commits.
+    /// Reusable buffer for the next commits.
     spare: Vec<Commit>,
 }
 

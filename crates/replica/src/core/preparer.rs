@@ -1,4 +1,6 @@
-//! Turns requests into transactions, and tracks what these will change until they are applied.
+//! Turns requests into serialized transactions on the leader, like ZooKeeper's
+//! `PrepRequestProcessor`. It owns the outstanding changes (`overlay`) against which later requests
+//! are validated; `prepare` has the checks for each operation.
 
 use super::encoder::Encoder;
 use super::ephemerals::EphemeralBudgets;
@@ -137,7 +139,7 @@ impl Preparer {
         }
     }
 
-    /// Tells the operator of a refusal that ZooKeeper does not make.
+    /// Logs a rejection that ZooKeeper would not make.
     pub fn log_refusal(&mut self, next: &NextTxn<'_>, reason: Reason) {
         self.refusals.log(next.now.mono_ms, next.session, reason, next.options.max_length);
     }
@@ -172,7 +174,7 @@ impl Preparer {
         }
         match request {
             Ok(WriteRequest::Multi(writes)) => self.spare_writes.give_back(writes),
-            // A removal that fails changes nothing, and has taken its time all the same.
+            // A failed removal changes nothing, but its search still counts as work.
             Ok(WriteRequest::Keeper(_)) => {
                 self.searched += std::mem::take(&mut self.overlay.searched)
             }

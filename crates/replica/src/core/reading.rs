@@ -1,6 +1,6 @@
-//! The core of a member without a leader that serves reads (`readonlymode.enabled`). Its sessions
-//! are local, no write reaches it but the closing of a session, and nothing that it does affects
-//! votes, zxids or files (ZOOKEEPER-3526).
+//! Read-only mode (`readonlymode.enabled`): a server that has had no leader for some time serves
+//! reads. Its sessions are local, and closing one is the only write it accepts. Nothing in this
+//! mode affects votes, zxids or files (ZOOKEEPER-3526).
 
 use super::{Core, Output, Role};
 use crate::apply::Origin;

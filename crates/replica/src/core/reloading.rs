@@ -1,5 +1,9 @@
-//! The core's part of a reload ([`crate::reload`]): sessions, their owners, and the deadlines by
-//! which clients have to be told.
+//! Exports and imports the core's session state when the server replaces its process without
+//! disconnecting clients ([`crate::reload`]).
+//!
+//! The rest of the ensemble keeps running meanwhile. So this module also computes how long each
+//! session can be paused, and when its connection must be closed for the client to notice before
+//! the session can expire.
 
 use super::{Core, LocalSessions, Role};
 use crate::inbox::Service;
@@ -14,7 +18,7 @@ use oxkeeper_zab::{Tail, Tenure};
 
 /// The old process.
 impl Core {
-    /// Returns the longest pause that a connection with this session bears.
+    /// Returns the longest reload pause that this session tolerates.
     pub(crate) fn tolerance(&self, tree: &Tree, session: SessionId, own_ms: i32) -> Tolerance {
         let timeout_ms = shorter_timeout_ms(tree, session, own_ms);
         // An idle client pings after a third of its timeout, and gives up after two.
@@ -22,9 +26,9 @@ impl Core {
         if !self.zab.is_standalone() && !self.is_read_only() {
             pause_ms = pause_ms.min(self.zab.sync_limit_ms());
             if !self.zab.has_lease() && self.local.get(session).is_none() {
-                // This leader counts on during the pause, from a ping that may be a third of the
-                // timeout old. It asks for reports twice in a tick, so one half tick may be lost
-                // before the pause and one after it.
+                // Without leases the leader keeps counting the timeout during the pause, from a
+                // ping that may be a third of the timeout old. It collects reports twice per tick,
+                // so half a tick may be lost before the pause and half a tick after it.
                 let left_ms = u64::from(timeout_ms.unsigned_abs()) * 2 / 3;
                 pause_ms = pause_ms.min(left_ms.saturating_sub(self.options.tick_ms));
             }
@@ -70,7 +74,8 @@ impl Core {
             }
             Role::Leading(_) | Role::Learning(_) if !self.zab.is_handing_over() => {
                 let tenure = self.zab.tenure(now.mono_ms).ok_or(Busy::Election)?;
-                // With a fresh lease no output is held, and no lapse is left for a front to find.
+                // With a fresh lease no output is withheld, and no front has an expired lease left
+                // to act on.
                 let is_fresh = tenure.is_fresh(now.mono_ms);
                 is_fresh.then_some(Serving::Member(tenure)).ok_or(Busy::OutOfTouch)
             }
@@ -83,8 +88,8 @@ impl Core {
     }
 
     fn check_stopped(&self, tree: &Tree, serving: Serving) -> Result<(), Busy> {
-        // What a leader has proposed for other members is left in its log, like any tail. A
-        // standalone server has nobody who would commit one.
+        // A leader's proposals for other servers can stay uncommitted in its log, since the next
+        // leader decides them. A standalone server has no next leader.
         let may_have_tail = serving != Serving::Alone && matches!(self.role, Role::Leading(_));
         let is_in_flight = self.in_flight.iter().any(|it| it.origin.is_some() || !may_have_tail);
         if is_in_flight && !mutant!(ReloadedInFlight) {
@@ -97,7 +102,8 @@ impl Core {
         if self.zab.is_reconfiguring() { Err(Busy::Reconfiguration) } else { Ok(()) }
     }
 
-    /// Adds what the core knows of a connection. Returns false if its session has ended or moved.
+    /// Fills in the core's fields of an exported connection. Returns false if its session has
+    /// closed or moved, so that the connection must not be exported.
     pub(crate) fn describe(
         &self,
         tree: &Tree,
@@ -121,7 +127,8 @@ impl Core {
 
 /// The new process.
 impl Core {
-    /// Takes over the sessions. Returns how their connections are served; `None` if they are not.
+    /// Imports the sessions. Returns the service for their connections, or `None` if these must be
+    /// closed.
     pub(crate) fn take_over(
         &mut self,
         now: Now,
@@ -134,7 +141,7 @@ impl Core {
             self.next_session = self.next_session.max(state.next_session);
         }
         self.cxids.continue_from(state.cxid_counter);
-        // Files with a hole, or with wrong digests, make another tree under the same zxid.
+        // Files with a gap or a digest mismatch yield a different tree at the same zxid.
         let is_exact = tail.is_some()
             && tree.last_zxid() == state.last.zxid
             && self.zab.standing() != Standing::Gap;
@@ -161,7 +168,7 @@ impl Core {
             Serving::Alone | Serving::Nobody => {}
         }
         if state.serving != Serving::Alone {
-            // The service with which a start begins would make the fronts close the connections.
+            // The initial service of a new core would make the fronts close the connections.
             self.outputs.replace_service(service);
         }
         self.restore_sessions(now, tree, &state.sessions);
@@ -193,8 +200,8 @@ impl Core {
         }
     }
 
-    /// Gives each session the time that it had left: a pause of the server is no silence of its
-    /// client, and no sign of life either (`paused-not-prolonged`).
+    /// Restores each session's remaining time. The reload pause neither counts against the timeout
+    /// nor restarts it (`paused-not-prolonged`).
     fn restore_sessions(&mut self, now: Now, tree: &Tree, sessions: &[TrackedSession]) {
         let has_local = self.options.local_sessions != LocalSessions::Off || self.is_read_only();
         for session in sessions {
@@ -211,7 +218,7 @@ impl Core {
         self.clock.note_pause(now, now.mono_ms);
     }
 
-    /// Returns whether a connection's session is still there for it.
+    /// Returns whether the connection's session still exists and its deadline has not passed.
     pub(crate) fn may_adopt(&self, now: Now, tree: &Tree, connection: &Connection) -> bool {
         let session = connection.session;
         let is_known = self.local.get(session).is_some()
@@ -257,8 +264,8 @@ fn shorter_timeout_ms(tree: &Tree, session: SessionId, own_ms: i32) -> i32 {
 fn deadline_ms(tenure: Tenure, stopped_ms: u64, timeout_ms: i32) -> u64 {
     let timeout_ms = u64::from(timeout_ms.unsigned_abs());
     match tenure.base_ms {
-        // Nothing keeps this leader from counting on, so the client needs the rest of its time to
-        // reach another member.
+        // Without a lease the leader keeps counting the timeout, so the client needs the remaining
+        // time to fail over.
         UNLIMITED => (stopped_ms + timeout_ms / 3).min(tenure.confirmed_ms + timeout_ms * 2 / 3),
         base_ms => base_ms + lease::close_ms(timeout_ms),
     }

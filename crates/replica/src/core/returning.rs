@@ -1,4 +1,5 @@
-//! Clients that resume their session on a new connection.
+//! Answers a client that reconnects with an existing session. If the session is valid, its reads
+//! wait for the writes still pending from the old connection, so that it reads its own writes.
 
 use super::{Awaits, Core, InFlight, Output};
 use crate::apply::{Commit, Outcome};
@@ -9,8 +10,8 @@ use oxkeeper_tree::Tree;
 
 impl Core {
     /// Tells a client that its session is alive. Its reads wait until all earlier writes of the
-    /// session are applied: a lock recipe looks for the node that it has created without hearing of
-    /// the success.
+    /// session are applied: a lock recipe looks for its znode after the reply to the create was
+    /// lost.
     pub(super) fn resume_session(
         &mut self,
         tree: &Tree,

@@ -1,4 +1,5 @@
-//! The role of a server, with the state that begins and ends with it.
+//! The server's role as request processing sees it: leader, learner, read-only or in transition.
+//! State that is valid in one role only lives in its variant, so a role change drops it.
 
 use super::expiry::Expiry;
 use super::leading::{Denial, LearnerRequest};
@@ -13,13 +14,13 @@ use std::collections::VecDeque;
 pub(super) enum Role {
     /// Looking for a leader: no clients are served.
     Looking,
-    /// Looking for a leader for long: reads are served from the committed tree.
+    /// Read-only mode, after a long time without a leader.
     ReadOnly,
     /// Elected leader whose tree is not up to date yet. What learners send meanwhile waits here.
     Elected(Vec<LearnerRequest>),
-    /// Leader, or a server alone.
+    /// Leader or standalone server.
     Leading(Box<Leader>),
-    /// Learner that has reconnected to the same leader, which may still carry out requests from the
+    /// Learner that has reconnected to the same leader, which may still execute requests from the
     /// old link.
     Returning,
     /// Follower or observer.
@@ -36,7 +37,7 @@ pub(super) struct Leader {
     pub expiry: Expiry,
     /// Answers that wait until a quorum has confirmed this leader, in order.
     pub denials: VecDeque<Denial>,
-    /// Memory for the commits of one sync of the log.
+    /// Reusable buffer for the commits of one sync of the log.
     pub committed: VecDeque<(Zxid, Bytes)>,
     /// Only on a standalone server. A member cannot withdraw proposals, so it waits for space.
     pub is_disk_full: bool,

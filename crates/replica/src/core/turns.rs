@@ -1,5 +1,6 @@
-//! Heavy writes take turns, so that neither the core nor a reactor is held for long, and light
-//! writes of other clients do not wait behind all of them.
+//! Schedules heavy writes round-robin between connections, so that they neither hold the core's
+//! lock for long nor starve other clients' small writes. A *slice* is the work allowed in one hold
+//! of the lock.
 //!
 //! Work is counted in znodes. A write is *heavy* if it changes many: a large `multi`, a recursive
 //! removal, or the close of a session with ephemerals. It waits in a queue of its connection if a
@@ -8,11 +9,11 @@
 //! can send its leader at once. Each [`Input::Tick`] takes one slice, from one connection after the
 //! other.
 //!
-//! To the rest of the core, a write that has waited is one that its front has read late. Two rules
-//! keep that true:
+//! To the rest of the core, a delayed write looks as if it had arrived later. Two rules keep that
+//! true:
 //!
 //! - Everything else that its connection submits waits behind it, including the connection's end.
-//! - When the role ends, all that waits meets the next role at once, like new requests.
+//! - When the role ends, all queued inputs are handled at once in the next role, like new requests.
 //!
 //! Requests of learners never wait here. A learner relies on their order across its connections,
 //! and on a `sync` flushing all that it has sent before.
@@ -26,7 +27,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How much is done at a time, in znodes. One takes about a microsecond in each stage of a write.
+/// Batch sizes, in znodes. A znode takes about a microsecond in each stage of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slices {
     /// A write of this weight is heavy.
@@ -39,7 +40,7 @@ pub struct Slices {
 }
 
 impl Slices {
-    /// Those of a server.
+    /// The production values.
     pub const USUAL: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
 }
 
@@ -50,8 +51,8 @@ const PART_BYTES: usize = 19;
 #[derive(Default)]
 pub(super) struct Window(Arc<AtomicUsize>);
 
-/// The weight of one of them. It leaves the window when the request is answered or dropped, of
-/// which there are many ways.
+/// One transaction's reservation in a [`Window`]. It is released on drop, because a request can
+/// finish in many ways.
 pub(super) struct Share {
     window: Arc<AtomicUsize>,
     weight: usize,
@@ -82,7 +83,7 @@ pub(super) struct Turns {
     order: VecDeque<ConnId>,
     /// Number of all inputs that wait.
     count: usize,
-    /// Since when some do, milliseconds of the monotonic clock.
+    /// When the queue became non-empty, on the monotonic clock.
     since_ms: u64,
     /// Weight of the heavy writes since the last tick or sync of the log.
     spent: usize,
@@ -115,8 +116,7 @@ impl Turns {
 }
 
 impl Core {
-    /// Returns whether an input has to be looked at by [`Core::admit`]. Most are seen at a glance
-    /// to be light.
+    /// A cheap filter that returns whether an input must go through [`Core::admit`].
     #[inline]
     pub(super) fn may_have_to_wait(&self, input: &Input) -> bool {
         match input {
@@ -181,8 +181,8 @@ impl Core {
         (self.turns.count > 0 && self.has_room()).then_some(self.turns.since_ms)
     }
 
-    /// Lets all inputs that wait meet the next role, if theirs has ended. A front's answer that a
-    /// connection is open is dropped that way: it must not count under another leader.
+    /// Flushes all queued inputs if the role has ended. This discards a queued `StillOpen`, which
+    /// must not count under another leader.
     pub(super) fn end_turns(&mut self, now: Now, tree: &Tree) {
         while !self.takes_writes()
             && let Some(input) = self.turns.next()
@@ -226,7 +226,7 @@ impl Core {
             match Work::of(write.op) {
                 Work::Fixed => 1 + of_length,
                 Work::Parts => 1 + part_ops(&write.body).count() + of_length,
-                // The request has a few bytes, so a front lets many of them into one turn.
+                // The request is tiny, so a front can submit many of them at once.
                 Work::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
                 Work::KeeperParts => keeper::weight(tree, write.op, &write.body) + of_length,
             }

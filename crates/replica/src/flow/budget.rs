@@ -171,8 +171,8 @@ impl Budget {
     }
 }
 
-/// Paces the long replies of one front over the budget. A single client gets an ordinary one at
-/// once. A crowd gets them in turn, so that they do not drive the server to the ceiling.
+/// Paces a front's long replies while the budget is exceeded. A single client gets its reply at
+/// once. Many clients get theirs one by one, so that memory use stays below the ceiling.
 #[derive(Default)]
 pub(super) struct ReplyPacer {
     next_ms: u64,

@@ -1,9 +1,11 @@
-//! Decides which connections are closed to keep the memory budget.
+//! Chooses the slow clients to disconnect when unsent replies and watch events exceed the memory
+//! budget (`oxkeeper.maxUnsentBytes`).
 //!
 //! Only a connection that retains a notable part of the memory is a candidate. Over the budget it
 //! is closed when it has read nothing for two thirds of its session timeout, after which its client
-//! would disconnect anyway. At twice the budget it is closed as soon as it lags: it has read nothing
-//! for a third of its timeout, or its events pile up. At the ceiling even a steady reader is closed.
+//! would disconnect anyway. At twice the budget it is closed as soon as it lags: it has read
+//! nothing for a third of its timeout, or its events pile up. At three times the budget (the
+//! *ceiling*) even a steady reader is closed.
 //!
 //! The heaviest connections go first, but a front sees only its own. So each front starts with a
 //! high threshold, and lowers it for as long as the pressure stays urgent.

@@ -1,5 +1,5 @@
-//! What a request is going to cost, judged before it is carried out: the paths of its operations,
-//! and the length of their replies in the present tree.
+//! Estimates the cost of a request before it runs: the paths that it touches, and the size of its
+//! reply given the current tree. Rate limits and the output memory budget use these estimates.
 
 use crate::read::read_reads;
 use crate::request::KeeperWrite;
@@ -7,7 +7,7 @@ use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
 use oxkeeper_tree::Tree;
 
-/// Stands for the length of a reply that takes too long to find out.
+/// The assumed size of a reply that is too expensive to estimate.
 const UNKNOWN_BYTES: usize = 1 << 30;
 /// A longer multiRead is not decoded for a forecast.
 const LONGEST_DECODED_BYTES: usize = 16 << 10;
@@ -18,8 +18,8 @@ pub(crate) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &
     weighed_operations(None, op, body, |op, path, _| each(op, path));
 }
 
-/// Does the same as [`operations`], with the number of znodes of each. That is 1 for all but a
-/// recursive removal in the given tree.
+/// Like [`operations`], with the number of znodes of each. That is 1 for all but a recursive
+/// removal in the given tree.
 pub(super) fn weighed_operations(
     tree: Option<&Tree>,
     op: OpCode,
@@ -127,7 +127,7 @@ pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u
     if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
 }
 
-/// Does the same as [`reply_bytes`], and also decodes a long multiRead.
+/// Like [`reply_bytes`], and also decodes a long multiRead.
 pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
     match Payload::of(op) {
         Payload::None => 0,

@@ -39,7 +39,7 @@ impl Liveness {
         self.throttled_ms = now_ms;
     }
 
-    /// Notes whether the queue of delayed requests is full.
+    /// Records whether the queue of delayed requests is full.
     pub fn observe(&mut self, now_ms: u64, is_full: bool) {
         if is_full {
             self.behind_until_ms = Some(now_ms + CATCH_UP_MS);

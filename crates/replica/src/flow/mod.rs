@@ -9,7 +9,7 @@
 //! | `liveness` | whether a throttled client is still alive |
 //! | `output` | the pending output of a connection |
 //! | `budget` | the server's memory budget for that output |
-//! | `review` | the periodic look at waiting connections |
+//! | `review` | the periodic check of waiting connections |
 //! | `eviction` | which of them are closed over the budget |
 //! | `pace` | time slices |
 //! | `forecast` | the cost of a request before it runs |
@@ -374,7 +374,7 @@ impl FlowControl {
         (!self.runnable.is_empty()).then(|| std::mem::take(&mut self.runnable))
     }
 
-    /// Parks a read. `waited` is what it has waited for so far.
+    /// Parks a read. `waited` is the reason for its delay so far.
     pub(crate) fn park(&mut self, slot: u32, read: Parked, reply_bytes: usize, waited: Wait) {
         let pipeline = &mut self.lanes[slot as usize].pipeline;
         let Some(bytes) = pipeline.park(read, reply_bytes, waited) else { return };

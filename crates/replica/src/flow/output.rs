@@ -1,5 +1,6 @@
-//! The output of a client's connection: bytes of its own, and between them large parts that it
-//! shares with other connections. A [`Ledger`] adds up the memory of many outputs.
+//! The send buffer of a client connection. Large payloads are shared with other connections by
+//! reference, between the connection's own bytes. A [`Ledger`] charges the memory of many such
+//! buffers to the server-wide budget.
 
 use super::Budget;
 use crate::frame::Gap;
@@ -43,7 +44,7 @@ impl Ledger {
     }
 }
 
-/// What an output counts in the budget.
+/// The memory that one send buffer retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retained {
     /// What is freed if it is dropped together with all that share its parts.
@@ -86,7 +87,7 @@ pub struct Output {
     counted: usize,
 }
 
-/// What [`Output::send`] has left.
+/// What remains after [`Output::send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
     /// Nothing.
@@ -157,7 +158,7 @@ impl Output {
         self.tail.shrink_to(KEPT_CAPACITY);
     }
 
-    /// Enters what is left to send in the ledger, with the `other_bytes` that the stream holds.
+    /// Charges the unsent bytes to the ledger, plus the `other_bytes` that the stream buffers.
     pub fn settle(&mut self, other_bytes: usize, ledger: &mut Ledger) {
         if self.tail.len() >= PIECE_BYTES {
             self.end_tail(ledger);

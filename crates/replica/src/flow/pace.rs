@@ -1,4 +1,5 @@
-//! How long a front works for one connection at a time.
+//! Time slicing: limits how long an I/O thread serves one connection before the next, so that a
+//! pipelining client cannot starve the others.
 //!
 //! A clock reading costs as much as a part of a cheap request. So requests add up an estimate of
 //! their effort, and the clock is read after some dozens of cheap ones, or after a costly one. The

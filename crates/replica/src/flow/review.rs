@@ -1,7 +1,9 @@
-//! The periodic review of the connections that are not read, or whose output waits.
+//! Periodically checks the connections that are paused or have unsent output, and decides whether
+//! to keep their sessions alive, retry sending or close them.
 //!
-//! Their pings lie unread, and cause no event once the socket is full. So the server keeps such a
-//! session alive while it is itself the reason, and while the client reads its output.
+//! Their pings are not read, and raise no event once the socket buffer is full. So the server keeps
+//! such a session alive as long as the server itself causes the delay, or the client keeps reading
+//! its output.
 
 use super::eviction::{Eviction, Policy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
@@ -46,7 +48,7 @@ impl Reviews {
         Self { interval_ms, ..Self::default() }
     }
 
-    /// Has a connection reviewed until nothing of it waits.
+    /// Schedules a connection for reviews until it no longer waits.
     pub fn add(&mut self, slot: u32, lane: &mut Lane) {
         if !std::mem::replace(&mut lane.is_reviewed, true) {
             self.slots.push(slot);
@@ -66,7 +68,7 @@ impl FlowControl {
         }
     }
 
-    /// Notes output that could not be sent yet, and whether the socket refuses it.
+    /// Records output that could not be sent yet, and whether the socket refuses it.
     pub(crate) fn output_waits(&mut self, now_ms: u64, slot: u32, bytes: usize, is_blocked: bool) {
         let lane = &mut self.lanes[slot as usize];
         let stall = lane.stall.get_or_insert_with(|| Box::new(Stall::new(now_ms)));
@@ -74,7 +76,7 @@ impl FlowControl {
         self.reviews.add(slot, lane);
     }
 
-    /// Notes an attempt to send. Returns whether it keeps the session alive in place of pings.
+    /// Records an attempt to send. Returns whether it keeps the session alive in place of pings.
     #[inline]
     pub(crate) fn tried_to_send(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let is_ordinary =
@@ -104,7 +106,7 @@ impl FlowControl {
         self.lanes[slot as usize].stall.as_ref().map_or(0, |stall| stall.pending_bytes())
     }
 
-    /// Notes that bytes have arrived which are not queued here: a ping, or unread ones.
+    /// Records that bytes have arrived which are not queued here: a ping, or unread ones.
     pub(crate) fn received(&mut self, now_ms: u64, slot: u32) {
         self.liveness(slot).into_iter().for_each(|liveness| liveness.received(now_ms, 0));
     }

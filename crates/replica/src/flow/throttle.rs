@@ -206,7 +206,7 @@ impl Throttle {
         op: OpCode,
         body: &[u8],
     ) -> u64 {
-        // What opens, restores or closes a connection is free: a client cannot do without it.
+        // Requests that open, restore or close a connection are exempt: a client cannot avoid them.
         if !(op.is_read() || op.is_write())
             || matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2)
         {

@@ -1,4 +1,6 @@
-//! `addauth` and SASL requests, and the identities that a TLS handshake has proven.
+//! Client authentication: handles `addauth` and SASL requests, and adds the identities from a TLS
+//! client certificate. SASL steps that may block are passed to another thread while their
+//! connection is paused.
 
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::frame;
@@ -24,9 +26,9 @@ pub(super) struct Exchanges {
 
 enum Exchange {
     Open(Box<dyn Mechanism>),
-    /// A step is made on another thread.
+    /// A step is running on another thread.
     Away,
-    /// A connection has one login.
+    /// Finished. A connection gets only one SASL exchange.
     Over,
 }
 
@@ -36,17 +38,17 @@ impl Exchanges {
         self.by_slot.remove(&slot);
     }
 
-    /// Returns whether the connection has begun its login and not finished it.
+    /// Returns whether a SASL exchange is in progress.
     pub(super) fn is_unfinished(&self, slot: u32) -> bool {
         matches!(self.by_slot.get(&slot), Some(Exchange::Open(_) | Exchange::Away))
     }
 
-    /// Returns whether the connection has had its one login.
+    /// Returns whether the connection's only SASL exchange has finished.
     pub(super) fn is_over(&self, slot: u32) -> bool {
         matches!(self.by_slot.get(&slot), Some(Exchange::Over))
     }
 
-    /// Notes that the connection has had its login in the process before a reload.
+    /// Marks the SASL exchange as finished, for a connection imported in a reload.
     pub(super) fn set_over(&mut self, slot: u32) {
         self.by_slot.insert(slot, Exchange::Over);
     }
@@ -62,7 +64,7 @@ pub struct LoginStep {
 }
 
 impl LoginStep {
-    /// Makes the step.
+    /// Runs the step.
     pub fn run(&mut self) {
         self.result = self.mechanism.step(&self.token);
     }
@@ -206,7 +208,7 @@ impl Front {
         &mut self.exchanges.blocking
     }
 
-    /// Answers the client after a step that another thread has made, and reads on.
+    /// Replies to the client after another thread has run a step, and resumes reading.
     pub fn finish_login_step(&mut self, step: LoginStep, outlets: &mut impl Outlets) {
         let LoginStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {

@@ -1,5 +1,5 @@
-//! The table of a front's connections. A slot is reused only when neither a watch nor an inbox item
-//! can refer to its last connection.
+//! The slab of client connections of one front (one per I/O thread). Watches and queued events
+//! refer to a connection by its slot, so a slot is reused only after all of those are gone.
 
 use super::ConnectionStats;
 use super::liveness::LastTouch;
@@ -50,7 +50,7 @@ pub(super) struct Connection {
     pub is_ended: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
     pub has_left: bool,
-    /// The flags of Keeper's dialect that it has read.
+    /// The flags of the ClickHouse Keeper dialect that it has read.
     pub keeper: oxkeeper_proto::keeper::Features,
     pub last_touch: LastTouch,
     /// The connect request while it waits for a leader.

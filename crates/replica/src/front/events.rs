@@ -1,4 +1,4 @@
-//! Sends events to their watchers.
+//! Delivers watch events to client connections, sharing their encoding between watchers.
 //!
 //! Persistent watches let each change of a large multi reach the same many connections. Events with
 //! the same watchers are therefore collected in a run, which is encoded once. No connection is in
@@ -44,11 +44,11 @@ struct Run {
 #[derive(Default)]
 pub(super) struct Runs {
     open: Vec<Run>,
-    /// Memory for the frames of the next run.
+    /// Reusable buffer for the frames of the next run.
     spare: Vec<u8>,
     /// By slot. One multi can cause thousands of events of a node with a long ACL.
     permissions: HashMap<u32, Permissions>,
-    /// Whether the present drain has had an event.
+    /// Whether the current drain has had an event.
     pub are_used: bool,
 }
 

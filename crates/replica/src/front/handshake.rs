@@ -1,4 +1,6 @@
-//! The handshake: connect requests and their answers.
+//! The session handshake: validates a `ConnectRequest` (connection throttle, read-only mode, last
+//! seen zxid, password), asks the core to create or resume the session, and sends the
+//! `ConnectResponse`.
 
 use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
@@ -17,8 +19,7 @@ pub(super) struct SessionAnswer {
     pub session: SessionId,
     /// Negotiated timeout, milliseconds.
     pub timeout_ms: i32,
-    /// When a new session was requested, milliseconds of the monotonic clock; `None` for a resumed
-    /// one.
+    /// When a new session was requested, in monotonic milliseconds; `None` for a resumed one.
     pub created_ms: Option<u64>,
 }
 

@@ -1,8 +1,9 @@
-//! The front's part of Keeper's dialect ([`crate::keeper`]): it marks connections, translates their
-//! requests, and closes them when a flag that they have read can no longer be kept.
+//! Negotiates the ClickHouse Keeper extensions ([`crate::keeper`]) for each connection. It records
+//! the feature flags that the connection has read (its *mark*), and translates its opcodes
+//! accordingly.
 //!
-//! ClickHouse reads the flags once for each connection, so only a new connection can teach it that
-//! a flag is gone.
+//! ClickHouse reads the flags once per connection, so the connection is closed if one of them
+//! becomes unavailable.
 
 use super::{Context, Front, Outlets, Stage};
 use crate::java_address::JavaAddress;
@@ -21,7 +22,7 @@ const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
 /// The versions of Keeper's handshake, each with the setting by which ClickHouse asks for it.
 const VERSIONS: [(i32, &str); 3] =
     [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")];
-/// The version from which ClickHouse does not go on after ZooKeeper's answer.
+/// From this version on, ClickHouse does not fall back after a ZooKeeper response.
 const FIRST_WITHOUT_FALLBACK: i32 = 11;
 
 #[derive(Default)]
@@ -61,9 +62,9 @@ impl Front {
             && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
     }
 
-    /// Marks a connection that another process has served. Returns false if this server offers no
-    /// flags, so that the connection has to be closed. Whether the leader can keep them shows when
-    /// the server begins to serve under it.
+    /// Restores the feature flags of a connection after a reload. Returns false if this server
+    /// offers none, so that the connection must be closed. The leader's support is checked when
+    /// serving begins.
     #[must_use]
     pub fn restore_keeper_mark(&mut self, tree: &Tree, slot: u32, features: Features) -> bool {
         let is_spoken = self.keeper.dialect.is_enabled() && !has_real_flags(tree);
@@ -74,8 +75,7 @@ impl Front {
         is_kept
     }
 
-    /// Returns whether a request has to go through [`Front::translate`]. Most are seen at a glance
-    /// to be ZooKeeper's.
+    /// A cheap filter that returns whether a request must go through [`Front::translate`].
     #[inline(always)]
     pub(super) fn may_be_keepers(&self, slot: u32, op: OpCode, body: &[u8]) -> bool {
         match op {
@@ -105,7 +105,8 @@ impl Front {
         Some(OpCode::KEEPER_FLAGS)
     }
 
-    /// Returns what an operation means on a connection with its present mark; `None` if nothing.
+    /// Returns the internal opcode for a request, given the connection's feature flags; `None` if
+    /// it is unsupported.
     pub(super) fn meaning(&self, slot: u32, op: OpCode, body: &[u8]) -> Option<OpCode> {
         let mark = self.keeper_mark(slot);
         let has = |needed: Features| !needed.is_empty() && mark.contains(needed);
@@ -123,7 +124,7 @@ impl Front {
         }
     }
 
-    /// Closes the connections with flags that the new leader cannot keep.
+    /// Closes the connections with flags that the new leader does not support.
     pub(super) fn review_marks(&mut self, outlets: &mut impl Outlets) {
         let kept = self.keeper.dialect.under_leader();
         self.close_marked(

@@ -1,8 +1,12 @@
-//! What a front does as the member's lease runs out (`told-before-expiry`): it first sends a client
-//! nothing more, and then closes its connection. [`oxkeeper_zab::lease`] has the deadlines.
+//! Stops serving clients when this server loses contact with the quorum, so that they notice before
+//! the leader can expire their sessions (`told-before-expiry`).
 //!
-//! While the lease is fresh this costs one comparison for each turn. Otherwise all connections are
-//! looked at every few milliseconds.
+//! A server may answer only while it holds a *lease*, which the leader keeps renewing. As the lease
+//! ages, the front first withholds a client's output and then closes its connection.
+//! [`oxkeeper_zab::lease`] derives both deadlines from the session timeout.
+//!
+//! A fresh lease costs one comparison per event loop iteration. With a stale one, all connections
+//! are checked every few milliseconds.
 
 use super::{Front, Outlets, Stage};
 use crate::inbox::Service;
@@ -15,10 +19,10 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, Outage, UNLIMITED};
 use std::sync::Arc;
 
-/// How often a lease that is not fresh is read, milliseconds.
+/// Polling interval for a stale lease.
 const STALE_INTERVAL_MS: u64 = 10;
-/// How often any other one is read at least, milliseconds. One that is switched on meanwhile is
-/// still fresh then.
+/// Maximum polling interval otherwise. A lease that is enabled in between is still fresh at the
+/// next poll.
 const FRESH_INTERVAL_MS: u64 = 1000;
 /// How long new clients wait for the first lease of a role, or after a shared outage or a pause,
 /// milliseconds.
@@ -26,7 +30,7 @@ const FIRST_LEASE_MS: u64 = 1000;
 /// A lease that is read this much too late shows that the process was paused, milliseconds.
 const MIN_PAUSE_MS: u64 = 250;
 
-/// The lease as a front has read it last. Times are milliseconds of the monotonic clock.
+/// The lease as a front has read it last. Times are in monotonic milliseconds.
 pub(super) struct LeaseView {
     /// `None` on a standalone server.
     lease: Option<Arc<Lease>>,
@@ -58,7 +62,7 @@ impl LeaseView {
         self.lease.as_ref().map(|_| self.due_ms)
     }
 
-    /// Notes that the role has changed, and the lease perhaps with it.
+    /// Records that the role has changed, and the lease perhaps with it.
     pub fn begin_service(&mut self, now: Now) {
         if self.lease.is_some() {
             (self.due_ms, self.first_until_ms) = (0, now.mono_ms + FIRST_LEASE_MS);
@@ -106,20 +110,19 @@ impl LeaseView {
         self.base_ms != 0 && ages_ms.contains(&self.age_ms(now))
     }
 
-    /// Returns the age that the base will have at the next look, so that deadlines are met early
-    /// rather than late.
+    /// Returns the lease's age at the next poll, so that deadlines are met early rather than late.
     fn age_ms(&self, now: Now) -> u64 {
         (now.mono_ms + STALE_INTERVAL_MS).saturating_sub(self.base_ms)
     }
 }
 
-/// What becomes of a connect request, as far as the lease decides.
+/// The lease's verdict on a connect request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     Admitted,
     /// A lease is on the way, or no other server has one either.
     Waits,
-    /// The member is out of touch, so the client is better off at another one.
+    /// This server has lost contact with the quorum, so the client should try another.
     Refused,
 }
 
@@ -128,13 +131,14 @@ fn is_returning(request: &[u8]) -> bool {
 }
 
 impl Front {
-    /// Makes the front of a member obey its lease.
+    /// Enables lease enforcement, for an ensemble member.
     pub fn obey(&mut self, lease: Arc<Lease>) {
         self.lease = LeaseView { lease: Some(lease), due_ms: 0, ..LeaseView::default() };
     }
 
-    /// Returns whether [`Front::drain`] has to be called before anything is sent. The time is asked
-    /// for only on a member. It must be that of this moment: the turn may have begun long ago.
+    /// Returns whether [`Front::drain`] must be called before anything is sent. `now_ms` is called
+    /// only in an ensemble. It must read the clock afresh, since the event loop iteration may have
+    /// begun long ago.
     #[inline]
     pub fn is_lease_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
         self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
@@ -210,8 +214,8 @@ impl Front {
             // only the one in the log.
             let timeout_ms =
                 connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
-            // A lease that has run out and was renewed before this look counts as run out: the
-            // leader may have ended the session in between.
+            // A lease that expired and was renewed between two polls counts as expired: the leader
+            // may have closed the session meanwhile.
             let has_run_out = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
             // Output stops earlier, since the close may never reach the client. The client then
             // gives up by its own timer, 2T/3 after the last byte, before the session can expire.

@@ -13,8 +13,8 @@ use crate::sessions::deadline;
 /// The last touch of a session.
 #[derive(Default)]
 pub(super) struct LastTouch {
-    /// Another touch before this time would not change the session's bucket, milliseconds of the
-    /// monotonic clock.
+    /// Another touch before this time would not change the session's bucket, in monotonic
+    /// milliseconds.
     pub valid_until_ms: u64,
     /// Number of reports to the leader before the touch.
     pub reports: u32,
@@ -27,7 +27,7 @@ impl Front {
         self.presume_alive(now, slot);
     }
 
-    /// Keeps a session alive without a sign from its client.
+    /// Keeps a session alive without a heartbeat from its client.
     pub fn presume_alive(&mut self, now: Now, slot: u32) {
         if self.is_open(slot) {
             self.touch(now, slot);

@@ -1,5 +1,5 @@
-//! Notes requests and replies that approach the limit of a frame, for the server's health, and
-//! logs the replies that exceed a limit.
+//! Records requests and replies that approach the packet size limit (`jute.maxbuffer`), so that
+//! health checks can warn before clients fail. Also logs replies that exceed a server limit.
 
 use super::Front;
 use crate::java_address::JavaAddress;
@@ -31,8 +31,8 @@ pub struct LongFrame {
 }
 
 impl Front {
-    /// Notes a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's data
-    /// are left out: the tree reports those for as long as it holds them.
+    /// Records a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's
+    /// data are left out: the tree reports those for as long as it holds them.
     #[cold]
     pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
         const OF_ONE_NODE: [OpCode; 6] = [
@@ -52,8 +52,8 @@ impl Front {
         }
     }
 
-    /// Notes a reply that Java's client nearly refuses. `request` is the body of the request, or
-    /// empty if the front no longer has it.
+    /// Records a reply that is close to the Java client's size limit. `request` is the body of the
+    /// request, or empty if the front no longer has it.
     #[cold]
     pub(super) fn note_long_reply(&mut self, slot: u32, op: OpCode, request: &[u8], bytes: usize) {
         let path = match op {

@@ -1,4 +1,6 @@
-//! The front of a reactor: its connections, the order of their replies, and the reads.
+//! The client-facing state machine. Each I/O thread (*reactor*) has one [`Front`], which owns its
+//! connections, answers reads from the tree, submits writes to the core, and keeps each
+//! connection's replies in request order.
 //!
 //! A front performs no I/O. The reactor calls it as follows:
 //!
@@ -182,7 +184,7 @@ struct Scratch {
     near: RefCell<Near>,
 }
 
-/// The gates of the log lines for refusals that ZooKeeper does not make.
+/// Rate limiters for the log messages about rejections that ZooKeeper would not make.
 #[derive(Default)]
 struct Gates {
     multi_read: LogLimiter,
@@ -199,7 +201,7 @@ struct Context<'a> {
     tree: &'a Tree,
     slot: u32,
     out: &'a mut Vec<u8>,
-    /// When the request arrived, milliseconds of the monotonic clock.
+    /// When the request arrived, in monotonic milliseconds.
     arrived_ms: u64,
     /// What it has waited for since then.
     wait: Wait,
@@ -331,8 +333,8 @@ impl Front {
         flow
     }
 
-    /// Does the same as [`Front::frame`] for a frame that may have arrived earlier, and copies
-    /// nothing large. The caller passes [`Front::gaps`] to [`Outlets::splice`] if there are any.
+    /// Like [`Front::frame`] for a frame that may have arrived earlier, and copies nothing large.
+    /// The caller passes [`Front::gaps`] to [`Outlets::splice`] if there are any.
     #[inline(always)]
     pub fn frame_with_gaps(
         &mut self,
@@ -353,7 +355,7 @@ impl Front {
         }
     }
 
-    /// Notes that the client has closed its side.
+    /// Records that the client has closed its side.
     pub fn left(&mut self, slot: u32) {
         self.connections[slot as usize].has_left = true;
     }
@@ -407,7 +409,7 @@ impl Front {
         u64::try_from(self.connections[slot as usize].timeout_ms).unwrap_or(0)
     }
 
-    /// Returns all connections except hidden ones, for the four-letter words.
+    /// Returns all connections except hidden ones, for the four-letter commands.
     pub fn connections(&self) -> impl Iterator<Item = ConnectionInfo> {
         self.connections_in(0..self.slot_count())
     }
@@ -443,13 +445,13 @@ impl Front {
         })
     }
 
-    /// Notes that a connection has come by the port for TLS.
+    /// Records that a connection has connected to the secure client port.
     pub fn note_secure_port(&mut self, slot: u32) {
         self.connections[slot as usize].is_by_secure_port = true;
     }
 
     /// Excludes a connection from [`Front::connections`]. The reactor calls this after answering a
-    /// four-letter word, because the peer may close the connection late.
+    /// four-letter command, because the peer may close the connection late.
     pub fn hide(&mut self, slot: u32) {
         self.connections.hide(slot);
     }

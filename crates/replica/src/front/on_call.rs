@@ -1,5 +1,8 @@
-//! What a front does for an operator: it passes inquiries ([`oxkeeper_proto::inquiry`]) to the
-//! thread that answers them, closes chosen connections, and bars sessions that are being ended.
+//! Supports the admin commands `who`, `disconnect` and `endsession` on the client port.
+//!
+//! The front passes admin requests ([`oxkeeper_proto::inquiry`]) to the thread that answers them,
+//! and closes selected connections. While an operator closes a session, the front bans its client
+//! from reconnecting to it.
 
 use super::{Context, Flow, Front, Stage};
 use crate::frame;
@@ -11,10 +14,10 @@ use oxkeeper_proto::inquiry::{LONGEST_BYTES, MARK};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::BTreeMap;
 
-/// The scheme of [`closer`]. No client can prove an identity of it.
+/// The scheme of [`closer`]. No client can authenticate with it.
 const CLOSER_SCHEME: &str = "operator";
 
-/// Returns the identity with which the server itself resumes a barred session, to close it.
+/// Returns the identity with which the server itself resumes a banned session, to close it.
 pub fn closer() -> Identity {
     Identity::new(CLOSER_SCHEME, "")
 }
@@ -24,7 +27,7 @@ pub fn is_closer(identity: &Identity) -> bool {
     &*identity.scheme == CLOSER_SCHEME
 }
 
-/// An inquiry that waits for its answer.
+/// A pending admin request.
 pub struct Inquiry {
     /// Connection of the caller.
     pub connection: ConnId,
@@ -32,7 +35,7 @@ pub struct Inquiry {
     pub session: SessionId,
     /// Address of the caller.
     pub peer: SocketAddr,
-    /// What the caller has proven.
+    /// The caller's authenticated identities.
     pub identities: Identities,
     /// The JSON text.
     pub text: Vec<u8>,
@@ -61,16 +64,16 @@ impl Inquiry {
 /// A front's state for operators.
 #[derive(Default)]
 pub(super) struct OnCall {
-    /// Takes an inquiry without blocking, or returns false.
+    /// Queues an admin request without blocking, or returns false.
     desk: Option<Box<dyn Fn(Inquiry) -> bool + Send>>,
-    /// The endings in progress on all members bound it.
+    /// Banned sessions. Bounded by the number of `endsession` commands in progress in the ensemble.
     bars: BTreeMap<SessionId, Bar>,
 }
 
 #[derive(Default)]
 struct Bar {
     until_ms: u64,
-    /// Whether the client has been refused since the bar was last renewed.
+    /// Whether the client has been refused since the ban was last renewed.
     has_returned: bool,
 }
 
@@ -116,7 +119,7 @@ impl Front {
         Flow::Continue
     }
 
-    /// Has a connection closed in the reactor's next turn. Returns false if it is ending already.
+    /// Schedules a connection to be closed by its reactor. Returns false if it is already closing.
     pub fn disconnect(&self, slot: u32) -> bool {
         let is_open =
             !matches!(self.connections[slot as usize].stage, Stage::Free | Stage::Closing);
@@ -126,8 +129,8 @@ impl Front {
         is_open
     }
 
-    /// Lets no client resume a session for some time. Returns whether one has tried since the last
-    /// call.
+    /// Bans reconnects to a session for some time. Returns whether a client has tried since the
+    /// last call.
     pub fn bar(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
         self.on_call.bars.retain(|_, bar| bar.until_ms > now.mono_ms);
         let bar = self.on_call.bars.entry(session).or_default();
@@ -135,7 +138,7 @@ impl Front {
         std::mem::take(&mut bar.has_returned)
     }
 
-    /// Returns the barred sessions, each with the end of its bar.
+    /// Returns the banned sessions, each with the time at which its ban expires.
     pub(crate) fn bars(&self) -> impl Iterator<Item = (SessionId, u64)> {
         self.on_call.bars.iter().map(|(session, bar)| (*session, bar.until_ms))
     }

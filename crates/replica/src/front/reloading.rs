@@ -1,5 +1,9 @@
-//! A front's part of a reload ([`crate::reload`]): it comes to rest, describes its connections, and
-//! takes those of an earlier process.
+//! Exports and imports client connections when the server replaces its process without
+//! disconnecting them ([`crate::reload`]).
+//!
+//! The old process quiesces until no request is in flight, then exports each connection's
+//! identities, watches, statistics and unprocessed requests. The new process rebuilds the
+//! connections from these.
 
 use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, Stage};
 use crate::core::{Core, Input};
@@ -14,14 +18,14 @@ use std::sync::Arc;
 
 /// The old process.
 impl Front {
-    /// Returns the session that bears the shortest pause; `None` if no connection has one.
+    /// Returns the session that tolerates the shortest pause; `None` if there is no session.
     pub fn tolerance(&self, core: &Core, tree: &Tree) -> Option<Tolerance> {
         let open = self.connections.iter().filter(|connection| connection.stage == Stage::Open);
         open.map(|open| core.tolerance(tree, open.session, open.timeout_ms)).min()
     }
 
-    /// Makes the front begin no request that it has put off: delayed ones, and connect requests
-    /// that wait for a leader. The caller stops reading. With `false` they go on.
+    /// Stops starting deferred requests: rate-limited ones, and connect requests that wait for a
+    /// leader. The caller stops reading. `false` resumes them.
     pub fn quiesce(&mut self, is_on: bool, outlets: &mut impl Outlets) {
         self.flow.quiesce(is_on);
         if is_on {
@@ -33,13 +37,13 @@ impl Front {
         }
     }
 
-    /// Returns whether a connection is in the middle of its SASL exchange. That cannot be carried,
-    /// so the caller goes on reading it.
+    /// Returns whether a SASL exchange is in progress. Its state cannot be exported, so the caller
+    /// keeps reading the connection.
     pub fn is_logging_in(&self, slot: u32) -> bool {
         self.exchanges.is_unfinished(slot)
     }
 
-    /// Returns whether no request is in flight and every connection can be carried.
+    /// Returns whether no request is in flight and every connection can be exported.
     pub fn is_quiet(&self) -> bool {
         self.connections.iter().zip(0..).all(|(connection, slot)| {
             connection.stage == Stage::Free
@@ -62,7 +66,7 @@ impl Front {
         {
             return Err(Busy::Requests);
         }
-        // A sign of life or the end of a connection may be lost, as with a crash.
+        // A heartbeat or the end of a connection may be lost, as with a crash.
         let is_harmless =
             |input: &Input| matches!(input, Input::Touch { .. } | Input::Detach { .. });
         let has_session = |connection: &Connection| connection.stage == Stage::Open;
@@ -90,7 +94,7 @@ impl Front {
         }
     }
 
-    /// Returns the connections that can be carried, without watches and what the core knows.
+    /// Returns the connections that can be exported, without watches and what the core knows.
     pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, reload::Connection)> {
         let slots = (0..self.slot_count()).filter(|slot| self.can_be_carried(*slot));
         slots.map(|slot| (self.id(slot), self.describe(slot)))
@@ -160,8 +164,8 @@ impl Front {
     }
 }
 
-/// Returns the frames that were received and not looked at yet, in their order. They will
-/// be received again, so they are taken out of `stats`.
+/// Returns the received but unprocessed frames, in order. The new process counts them again, so
+/// they are subtracted from `stats`.
 fn put_off<'a>(requests: impl Iterator<Item = &'a [u8]>, stats: &mut ConnectionStats) -> Vec<u8> {
     let mut frames = Vec::new();
     for bytes in requests {
@@ -176,21 +180,22 @@ fn put_off<'a>(requests: impl Iterator<Item = &'a [u8]>, stats: &mut ConnectionS
 
 /// The new process.
 impl Front {
-    /// Prepares a new front for adopted connections, which are served this way if at all.
+    /// Prepares a new front for imported connections: sets the service, if any, and the session
+    /// bans.
     pub(crate) fn take_over(
         &mut self,
         now: Now,
         service: Option<Service>,
         bars: &[(SessionId, u64)],
     ) {
-        // The lease counts only with a service, and has to from the first unsent byte on.
+        // The lease is enforced only while serving, and must already cover the imported output.
         self.service = service.unwrap_or(self.service);
         for (session, until_ms) in bars {
             self.bar(now, *session, until_ms.saturating_sub(now.mono_ms));
         }
     }
 
-    /// Adds a connection of an earlier process; `None` if this front cannot go on with it.
+    /// Imports a connection from the previous process; `None` if this front cannot serve it.
     pub(crate) fn adopt(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! Items of the inbox: replies, events and notices for the connections.
+//! Drains a front's inbox: delivers the replies, watch events and control messages that other
+//! threads have queued, then answers the reads that waited for those replies.
 
 use super::handshake::SessionAnswer;
 use super::{Front, Outlets, Stage, Wait};
@@ -71,7 +72,7 @@ impl Front {
             }
         }
         if self.pace.is_over() {
-            // The caller may be about to serve a connection, which must get somewhere.
+            // The caller may serve a connection next, which needs a fresh slice to make progress.
             self.pace.restart();
         }
     }
@@ -213,7 +214,7 @@ impl Front {
     /// Changes which clients are served. Without a leader that ends the connections which have or
     /// request a session, unless they are kept; later ones are rejected by their connect request.
     fn serve(&mut self, service: Service, outlets: &mut impl Outlets) {
-        // Those who wait are let in when the new leader's history is applied.
+        // Those who wait are admitted when the new leader's history is applied.
         self.service = service;
         self.lobby.set_open(false);
         let ends_waiting = match service {

@@ -25,7 +25,8 @@ use oxkeeper_tree::Tree;
 const REQUEST_HEADER_BYTES: usize = 8;
 /// A longer SetWatches is registered in parts of this size, which take about a slice each.
 const WATCHES_PART_BYTES: usize = 32 << 10;
-/// A very long one has larger parts, one of so many of what is left, since each cut moves the rest.
+/// A very long SetWatches is split into larger parts, at least this fraction of the remainder,
+/// since each split moves the rest.
 const MOST_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
@@ -153,7 +154,7 @@ impl Front {
             && self.pace.has_clock()
     }
 
-    /// `identities` are those of a parked request; without them the connection's count.
+    /// `identities` are those of a parked request; `None` uses the connection's current ones.
     #[inline(always)]
     fn reading<'a>(
         &'a mut self,

@@ -1,5 +1,5 @@
 //! Connects a reactor's sockets with [flow control](crate::flow): the reactor reports the progress
-//! of its output, and carries out the actions of each review.
+//! of its output, and executes the actions of each review.
 
 use super::{Front, Outlets};
 use crate::flow::{Action, Eviction, Ledger, SendAttempt};
@@ -15,7 +15,7 @@ impl Front {
         self.flow.follow_budget();
     }
 
-    /// Notes an attempt to send. [`Front::output_waits`] follows if output is left.
+    /// Records an attempt to send. [`Front::output_waits`] follows if output is left.
     #[inline]
     pub fn tried_to_send(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
         self.connections[slot as usize].stats.sent_bytes += attempt.sent_bytes as u64;
@@ -24,13 +24,14 @@ impl Front {
         }
     }
 
-    /// Notes output that could not be sent yet, and whether the socket refuses it.
+    /// Records output that could not be sent yet, and whether the socket refuses it.
     pub fn output_waits(&mut self, now: Now, slot: u32, bytes: usize, is_blocked: bool) {
         self.flow.output_waits(now.mono_ms, slot, bytes, is_blocked);
     }
 
-    /// Reviews the waiting connections, when [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
-    /// caller then carries out each [`Front::poll_action`], with a [`Front::balance`] after a close.
+    /// Reviews the waiting connections, when
+    /// [`FlowControl::next_review_ms`](crate::flow::FlowControl::next_review_ms) has come. The
+    /// caller then executes each [`Front::poll_action`], with a [`Front::balance`] after a close.
     pub fn review(&mut self, now: Now, outlets: &mut impl Outlets) {
         let timeout_ms = |slot: u32| self.connections[slot as usize].client(slot).timeout_ms;
         self.flow.review(now.mono_ms, timeout_ms, |slot| outlets.retained(slot));

@@ -1,4 +1,5 @@
-//! Notes slow requests for the log: whose they are, and what they have waited for.
+//! Records the slowest recent request for the slow request log, with its client, path and the
+//! reason for the delay.
 
 use super::Front;
 use crate::flow::{Wait, forecast};
@@ -6,7 +7,7 @@ use core::net::SocketAddr;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_proto::{OpCode, SessionId};
 
-/// Longer paths are cut off.
+/// Longer paths are truncated.
 const LONGEST_PATH_CHARS: usize = 256;
 
 /// The slowest request since the metrics were last updated.
@@ -29,7 +30,7 @@ pub struct SlowRequest {
 }
 
 impl Front {
-    /// Notes requests that take longer than this in [`FrontStats::slowest`](super::FrontStats).
+    /// Records requests that take longer than this in [`FrontStats::slowest`](super::FrontStats).
     pub fn note_slower_than(&mut self, latency_ms: u64) {
         self.logs.slow_above_ms = latency_ms;
     }

@@ -1,4 +1,4 @@
-//! Statistics of the connections, for the four-letter words and the metrics.
+//! Statistics of the connections, for the four-letter commands and the metrics.
 
 use super::{Front, LENGTH_BYTES, LongFrame, SlowRequest, Wait};
 use crate::inbox::Answered;
@@ -22,7 +22,7 @@ pub struct ConnectionStats {
     pub last_cxid: i64,
     /// zxid of the last reply.
     pub last_zxid: i64,
-    /// When the last request was answered, milliseconds of the monotonic clock.
+    /// When the last request was answered, in monotonic milliseconds.
     pub last_response_ms: u64,
     /// Latency of the last request, milliseconds.
     pub last_latency_ms: u64,
@@ -186,11 +186,11 @@ pub struct ConnectionInfo {
     pub queued: usize,
     /// Whether back-pressure allows reading from it.
     pub reading: bool,
-    /// Whether it has come by the port for TLS.
+    /// Whether it has connected to the secure client port.
     pub is_by_secure_port: bool,
     /// Size of the replies and events that the socket has not taken yet.
     pub unsent_bytes: usize,
-    /// Its address, and what the client has proven.
+    /// Its `ip` identity and those that it has authenticated with.
     pub identities: Identities,
     /// Its statistics.
     pub stats: ConnectionStats,
@@ -205,7 +205,7 @@ impl Front {
     }
 
     /// Counts a frame of `bytes`, including its length field. The reactor calls this for
-    /// four-letter words.
+    /// four-letter commands.
     #[inline]
     pub fn count_received(&mut self, slot: u32, bytes: usize) {
         let stats = &mut self.connections[slot as usize].stats;

@@ -1,6 +1,6 @@
-//! Clients that connect while there is no leader. Their requests wait here, so that an election
-//! does not send them away and back. The limits of connections bound them; each ends when its
-//! client hangs up, or after its session's timeout.
+//! Queues connect requests while there is no leader, so that a short election does not send clients
+//! through their reconnect back-off. The connection limits bound the queue. An entry is dropped
+//! when its client disconnects or its session timeout passes.
 
 use super::leases::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
@@ -12,7 +12,7 @@ use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
-/// Clients that are let in at a time, so that a crowd does not hold up those that are connected.
+/// Clients admitted per batch, so that a reconnect storm does not delay connected ones.
 const LET_IN_AT_ONCE: usize = 64;
 /// How long clients wait for the throttle before they are looked at again, milliseconds.
 const THROTTLED_MS: u64 = 10;
@@ -22,7 +22,7 @@ const THROTTLED_MS: u64 = 10;
 pub(super) struct Lobby {
     /// Oldest first. Some may be closed.
     waiting: VecDeque<ConnId>,
-    /// Whether they are let in: the history of the current leader is applied.
+    /// Whether they are admitted: the history of the current leader is applied.
     is_open: bool,
     /// When the connection throttle may have tokens for them.
     throttled_until_ms: Option<u64>,
@@ -33,15 +33,15 @@ impl Lobby {
         self.is_open = is_open;
     }
 
-    /// Makes a drain due, which looks at the waiting clients.
+    /// Schedules a drain, which rechecks the waiting clients.
     pub fn wake(&mut self) {
         self.throttled_until_ms = Some(0);
     }
 }
 
 impl Front {
-    /// Puts a connect request off until there is a leader. Only then it shows whether this server
-    /// is behind the client.
+    /// Defers a connect request until there is a leader. Only then can the client's last seen zxid
+    /// be checked.
     pub(super) fn wait_for_leader(&mut self, slot: u32, time_out: i32, request: &[u8]) -> Flow {
         let (id, timeout_ms) = (self.id(slot), self.negotiate(time_out));
         let connection = &mut self.connections[slot as usize];
@@ -66,8 +66,8 @@ impl Front {
         Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)
     }
 
-    /// Handles the connect requests that have waited for a leader, a few in each turn. Those for
-    /// which the throttle has no tokens wait longer: the server has made them come together.
+    /// Handles a batch of the connect requests that waited for a leader. Those over the connection
+    /// throttle wait longer instead of being rejected, since the server itself caused the burst.
     #[inline]
     pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         self.lobby.throttled_until_ms = None;

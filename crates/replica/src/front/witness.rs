@@ -1,32 +1,33 @@
-//! Tells the server which connections a session has, for its history. Nothing here runs for a read
-//! or for a change of a znode.
+//! Notifies a listener when a session connects, authenticates, closes or disconnects. The server
+//! stores these events for `oxkeeper history`, because the transaction log has no client addresses
+//! or identities. Nothing here runs for ordinary reads or writes.
 
 use super::Front;
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::SessionId;
 
-/// A step in the life of a connection with a session.
+/// A lifecycle event of a connection with a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sighting {
     /// It has opened or resumed the session.
     Connected,
-    /// It has proved a further identity.
+    /// It has authenticated with another identity.
     Identified,
     /// It has asked to close the session.
     Closed,
-    /// It has ended without that.
+    /// It has disconnected without closing the session.
     Disconnected,
 }
 
-/// A receiver of sightings. It is called in the reactor's turn, and must not wait.
+/// A listener for session events. It runs on the reactor thread and must not block.
 pub trait Witness: Send + Sync {
-    /// Takes a sighting, with all identities that the connection has.
+    /// Receives an event, with all identities of the connection.
     fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]);
 }
 
 impl Front {
-    /// Reports all sightings to `witness` from now on.
+    /// Sets the listener for session events.
     pub fn set_witness(&mut self, witness: std::sync::Arc<dyn Witness>) {
         self.logs.witness = Some(witness);
     }

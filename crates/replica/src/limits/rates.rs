@@ -1,5 +1,5 @@
-//! Rate limits: whom and what a rule covers, and how long a request has to wait for it.
-//! `flow/throttle.rs` holds the requests back.
+//! Rate limit rules by identity, address or path, and the delay that they impose on a request.
+//! `flow/throttle.rs` queues the delayed requests.
 //!
 //! Each rate is a token bucket in the form of the generic cell rate algorithm. Its whole state is
 //! the time at which the requests so far are paid for, so all fronts share it without a lock.
@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 const NS_PER_MS: u64 = 1_000_000;
 const NS_PER_S: u64 = 1000 * NS_PER_MS;
-/// After a quiet time, the requests of this long a time pass at once.
+/// The burst size, as time at the configured rate.
 const BURST_NS: u64 = NS_PER_S;
-/// The most that a bucket owes. Requests that pass early for the sake of their sessions would
+/// The maximum debt of a bucket. Requests that pass early to keep their sessions alive would
 /// otherwise delay the rule's clients long after the load has ended.
 const MOST_DEBT_NS: u64 = 10 * NS_PER_S;
 
@@ -100,7 +100,7 @@ pub(crate) struct Usage {
     pub bytes: u64,
 }
 
-/// A rule in force, with its buckets and counters.
+/// An active rule, with its buckets and counters.
 #[derive(Debug)]
 pub struct Limit {
     /// The rule.
@@ -162,7 +162,7 @@ impl Limit {
     }
 }
 
-/// The rules in force at one time.
+/// The active rules at one time.
 pub type RuleSet = Arc<[Arc<Limit>]>;
 
 /// The rate limits of a server. Fronts keep the rules, and compare the version once in a turn.
@@ -170,12 +170,12 @@ pub type RuleSet = Arc<[Arc<Limit>]>;
 pub struct Rates {
     version: AtomicU64,
     rules: Mutex<RuleSet>,
-    /// Whether the file of the rules is faulty now, so that earlier ones are in force.
+    /// Whether the file of the rules is faulty now, so that earlier ones are active.
     pub is_outdated: AtomicBool,
 }
 
 impl Rates {
-    /// Puts these rules in force. One that stays the same keeps its buckets and counters.
+    /// Activates these rules. One that stays the same keeps its buckets and counters.
     pub fn replace(&self, rules: &[Rule]) {
         let mut current = self.lock();
         let limit = |rule: &Rule| {
@@ -186,7 +186,7 @@ impl Rates {
         self.version.fetch_add(1, Relaxed);
     }
 
-    /// Returns the rules in force.
+    /// Returns the active rules.
     pub fn rules(&self) -> RuleSet {
         self.lock().clone()
     }

@@ -1,5 +1,5 @@
-//! Checks Keeper's writes against the tree and its pending changes, and writes their plain
-//! transactions. Each create and delete goes through the checks of ZooKeeper's own.
+//! Validates ClickHouse Keeper writes and turns them into ordinary multi transactions that any
+//! ZooKeeper can read. Each create and delete goes through the standard checks.
 
 use super::subtree::Allowance;
 use super::{Preparation, deletable_parent, valid_path};
@@ -88,7 +88,7 @@ impl Preparation<'_> {
         }
         let path = create.path().unwrap_or_default();
         match self.plain_entry(create) {
-            // A create finds that out before it changes anything, or asks a quota.
+            // A create detects this before it changes anything or checks a quota.
             Err(ErrorCode::NODE_EXISTS) => self.no_effect(path),
             // ClickHouse names all ancestors of its znodes, also those whose parents it may not
             // change. Without the dialect it leaves out the existing ones.

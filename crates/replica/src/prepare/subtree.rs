@@ -1,4 +1,4 @@
-//! Finds the znodes of a recursive removal, with bounded work.
+//! Collects the znodes for ClickHouse Keeper's `removeRecursive`, with bounded work.
 //!
 //! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
 //! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of

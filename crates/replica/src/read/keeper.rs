@@ -1,4 +1,5 @@
-//! Answers Keeper's reads: the flags, filtered lists, and the wider multi-read.
+//! Executes ClickHouse Keeper's reads: the feature flags, child lists filtered by znode type, and a
+//! multiRead that also allows `exists` and watches.
 
 use super::{Excess, MULTI_READ_LIMIT_BYTES, Reading, Refused, gap_bytes};
 use crate::frame;

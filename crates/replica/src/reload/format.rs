@@ -1,7 +1,8 @@
-//! The bytes of a [`State`]. `docs/internals/reload.md` lists the fields.
+//! The binary format in which a reloading server passes its [`State`] to the new process.
+//! `docs/internals/reload.md` lists the fields.
 //!
-//! The writer and the reader are different releases, so the bytes of a version never change. The
-//! decoder takes only what the encoder can write, and only values with which the core can compute.
+//! Writer and reader can be different releases, so a format version never changes. The decoder
+//! accepts only what the encoder can write, and rejects values that would overflow in the core.
 
 use super::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
 use core::net::{Ipv4Addr, SocketAddr, SocketAddrV6};
@@ -15,7 +16,7 @@ use oxkeeper_zab::Tenure;
 /// The version that this release writes.
 pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"OXRELOAD";
-/// No clock gets so far, and sums of such times do not overflow.
+/// Upper bound on timestamps. No clock reaches it, and sums of such values do not overflow.
 const LATEST_MS: u64 = 1 << 60;
 
 /// Returns whether this release reads a version.
@@ -23,19 +24,19 @@ pub fn understands(version: u32) -> bool {
     (1..=VERSION).contains(&version)
 }
 
-/// Why bytes are not a [`State`].
+/// Why a [`State`] cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// They do not begin like one.
+    /// The magic number is wrong.
     #[error("the reload state has an unrecognized format")]
     Foreign,
-    /// They have a version that this release does not read.
+    /// This release does not support the format version.
     #[error(
         "the reload state has version {0}, but this binary supports only up to {VERSION}: restart \
          the server instead of reloading it"
     )]
     Version(u32),
-    /// They end too early.
+    /// The input is truncated.
     #[error("the reload state is truncated")]
     Truncated,
     /// This part has an impossible value.

@@ -1,5 +1,5 @@
-//! What one process leaves to the next. Times are milliseconds of the monotonic clock, which both
-//! share, unless a field says otherwise.
+//! The sessions and connections that a reloading server passes to its new process. Unless a field
+//! says otherwise, times are milliseconds on the monotonic clock, which both processes share.
 
 use crate::frame::Gap;
 use core::net::SocketAddr;
@@ -15,9 +15,9 @@ use std::fmt;
 pub struct State {
     /// When it has stopped.
     pub stopped_ms: u64,
-    /// The number of the server.
+    /// The server id.
     pub server: i64,
-    /// How it has served.
+    /// Its serving mode.
     pub serving: Serving,
     /// The last transaction of its tree.
     pub last: Milestone,
@@ -29,7 +29,7 @@ pub struct State {
     pub sessions: Vec<TrackedSession>,
     /// Sessions that it has heard from and not reported to the leader, with their timeouts.
     pub heard: Vec<(SessionId, i32)>,
-    /// Sessions that an operator is ending, each with the time until which it may not be resumed.
+    /// Sessions that an operator is closing, each with the time until which reconnects are banned.
     pub bars: Vec<(SessionId, u64)>,
     /// The paths that the connections watch.
     pub paths: Paths,
@@ -81,7 +81,7 @@ impl Paths {
     }
 }
 
-/// How a server has served its clients.
+/// The serving mode before the reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serving {
     /// As a member without a leader and without sessions.
@@ -116,7 +116,7 @@ pub struct ParkedRead {
     pub xid: i32,
     /// Its operation, as the front has translated it.
     pub op: OpCode,
-    /// Bytes behind the request header.
+    /// Bytes after the request header.
     pub body: Vec<u8>,
     /// When it has arrived.
     pub received_ms: u64,
@@ -134,11 +134,11 @@ pub struct Connection {
     /// When it has to be closed unless the server has found a leader, even while the new process
     /// is still loading (`told-before-expiry`); `u64::MAX` for never.
     pub deadline_ms: u64,
-    /// The end of the log when it got its session.
+    /// The last logged zxid when it got its session.
     pub since: Zxid,
     /// When it was accepted, milliseconds since 1970.
     pub established_ms: i64,
-    /// Whether it has come by the port for TLS.
+    /// Whether it has connected to the secure client port.
     pub is_by_secure_port: bool,
     /// Whether the client's protocol has the flag for read-only servers.
     pub knows_read_only: bool,
@@ -152,7 +152,7 @@ pub struct Connection {
     pub has_strayed: bool,
     /// The extensions of the protocol that it was offered, one bit each.
     pub offered: u32,
-    /// What the client has proven, in the order that `whoAmI` shows.
+    /// The client's identities, in the order that `whoAmI` shows.
     pub identities: Vec<Identity>,
     /// Its watches, by their index in [`State::paths`].
     pub watches: Vec<(u32, Kinds)>,

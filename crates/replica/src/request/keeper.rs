@@ -1,4 +1,6 @@
-//! Decodes Keeper's writes, and finds the entries that each part has in a transaction.
+//! Decodes ClickHouse Keeper writes, and maps each operation to its entries in the logged
+//! transaction. That mapping is needed to build the reply, and to recognise the transaction after a
+//! failover.
 //!
 //! The transaction of a write that succeeds is a multi of ZooKeeper's own entries:
 //!

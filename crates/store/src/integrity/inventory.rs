@@ -1,4 +1,5 @@
-//! What a process remembers of the files that it has written or loaded.
+//! Fingerprints of the data files that this process has written or loaded, by which it detects that
+//! one was removed, truncated or replaced.
 //!
 //! A closed file is recognised by its length and a few bytes that include a checksum. Its inode
 //! would not do: some file systems renumber closed files, and an exact copy is as good as the
@@ -184,7 +185,7 @@ impl Inventory {
 }
 
 impl Store {
-    /// Takes the present files for ours: at a start, and after the history was replaced. `base` is
+    /// Takes the current files for ours: at startup, and after the history was replaced. `base` is
     /// the name of the loaded snapshot.
     pub(crate) fn take_inventory(&mut self, base: Option<&str>) -> io::Result<()> {
         let generation = self.inventory.generation;

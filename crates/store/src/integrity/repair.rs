@@ -158,8 +158,8 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the damaged logs out of the history, and restores the epoch files. If the history
-    /// was damaged, a snapshot must have been written since: an epoch vouches for the history.
+    /// Takes the corrupt logs out of the history, and restores the epoch files. If the history was
+    /// damaged, a snapshot must have been written since: an epoch vouches for the history.
     ///
     /// # Errors
     /// When the disk fails. The call can be repeated.

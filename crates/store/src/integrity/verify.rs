@@ -1,4 +1,5 @@
-//! The full check: reads the files as a start would, while the server writes them.
+//! The full integrity check: reads the snapshot and logs of a running server as recovery would,
+//! including their checksums.
 
 use super::{Damage, Defect, Part};
 use crate::disk::DiskRef;

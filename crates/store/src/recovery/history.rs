@@ -1,4 +1,5 @@
-//! Checks that the logs after a snapshot form one history without a hole.
+//! Validates the transaction logs after a snapshot during recovery: their zxids must be in order
+//! and without gaps, and only a torn tail may be ignored.
 
 use super::{Damaged, OpenError, damaged};
 use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};

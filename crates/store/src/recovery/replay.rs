@@ -1,4 +1,4 @@
-//! Reads the records of a history that has been checked.
+//! Iterates over the log records that recovery has validated, so that the caller can replay them.
 
 use super::{History, OpenError, Piece, damaged};
 use crate::log_bytes::{LogFile, LogWindow};

@@ -1,4 +1,5 @@
-//! Finds the notes of a session in the files of one or more servers.
+//! Looks up a session's recorded addresses and identities in the `oxkeeper.sessions` files of one
+//! or more servers.
 
 use super::{Note, lines, session_of};
 use crate::disk::DiskRef;

@@ -1,5 +1,5 @@
-//! Brings notes from the threads that serve clients into the two files, and from there into a
-//! backup.
+//! Queues session metadata from the client threads, appends it to `oxkeeper.sessions` with rotation
+//! between two files, and copies these into backups.
 
 use super::{Fact, Note, lines};
 use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
@@ -221,7 +221,7 @@ fn notes(file: &[u8]) -> impl Iterator<Item = Note> {
 /// two newest files that it has seen. A file is recognised by its first line, under either name.
 ///
 /// # Errors
-/// When a file cannot be read or written. The next call goes on.
+/// When a file cannot be read or written. The next call continues.
 pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
     let open = |path: PathBuf, mode| -> io::Result<Option<(Vec<u8>, FileRef)>> {
         let file = match disk.open(&path, mode) {

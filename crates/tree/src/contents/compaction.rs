@@ -1,5 +1,5 @@
-//! Moves contents together after mass deletions. A single cell keeps its page in memory, and a
-//! single page its block, so deleting most of the nodes may free nothing by itself.
+//! Compacts znode data after mass deletions. A single cell keeps its page in memory, and a single
+//! page its block, so deleting most of the nodes may free nothing by itself.
 
 use super::{ALLOCATED, ALONE, Contents, NULL, PAGE_BYTES, place, size_bytes};
 use bytes::BytesMut;

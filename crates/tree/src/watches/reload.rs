@@ -1,4 +1,5 @@
-//! All watches of one watcher, for the process that replaces this one.
+//! Exports and restores a connection's watches, so that they survive a reload of the server
+//! process.
 
 use super::{Mode, Table, Watches};
 

@@ -1,5 +1,6 @@
-//! What operators ask about watches. Counts are kept up to date, and lists are read in slices,
-//! between which the caller may release its lock.
+//! Watch statistics and listings for admin commands such as `wchs`, `wchc` and `wchp`. Counts are
+//! maintained incrementally. Lists are read in batches, between which the caller may release its
+//! lock.
 
 use super::{Kind, Mode, Table, Watches};
 use crate::id_set::IdSet;
