@@ -144,6 +144,7 @@ pub fn adopt(
         }
         let id = fronts[index % fronts.len()].adopt(now, tree, connection, &state.paths)?;
         if has_session {
+            debug_assert_eq!(tree.last_zxid(), state.last.zxid, "resumed-exactly");
             core.adopt(state, id, connection);
         }
         Some(id)

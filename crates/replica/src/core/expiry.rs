@@ -215,6 +215,10 @@ impl Core {
                 );
                 continue;
             }
+            debug_assert!(
+                self.role.leader().is_some_and(|leader| leader.expiry.reports.is_empty()),
+                "told-before-expiry: an unprocessed report may list session {session}"
+            );
             self.counts.expired += 1;
             info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
             self.forget_applied(tree);

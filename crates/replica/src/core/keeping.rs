@@ -541,6 +541,7 @@ impl Core {
         for (connection, held) in later {
             self.keeping.held.entry(connection).or_default().extend(held);
         }
+        debug_assert!(self.in_flight.is_empty(), "done-once: a request is both held and in flight");
         for request in std::mem::take(&mut self.keeping.session_requests) {
             match request {
                 Input::OpenSession { connection, timeout_ms } => {
@@ -598,6 +599,7 @@ impl Core {
             Some(ElectionCause::Silence) => (!was_handed_on, true),
             _ => (!was_handed_on && entry.bytes() <= MOST_HANDED_ON_BYTES, true),
         };
+        debug_assert!(is_suspect || !was_handed_on, "handed-on-once: a failed leader is forgotten");
         let held = match entry.awaits {
             Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
@@ -639,6 +641,7 @@ impl Core {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
+        debug_assert!(self.keeping.until_ms.is_none(), "settled-first: the failover is not over");
         self.clients.prove(session);
         // `owner-follows`: a new leader knows no owner until a session's first write.
         if self.role.session(session).is_some_and(|session| session.owner.is_none()) {

@@ -150,6 +150,7 @@ impl Core {
     /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would
     /// crash a Java leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
+        debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
@@ -184,6 +185,11 @@ impl Core {
         mut origin: Origin,
         awaits: Awaits,
     ) {
+        debug_assert!(
+            !origin.op.is_keepers() || self.leader_knows(origin.op, &body),
+            "only-to-speakers: the leader does not support {:?}",
+            origin.op
+        );
         let (op, sent) = match self.downgrade_for_leader(origin.op, &body) {
             Downgrade::Unchanged => (origin.op, body.clone()),
             Downgrade::Equivalent(op, equivalent) => {

@@ -101,6 +101,10 @@ impl Front {
     }
 
     fn describe(&self, slot: u32) -> reload::Connection {
+        debug_assert!(
+            !self.is_in_flight(slot) || mutant!(ReloadedInFlight),
+            "stopped-quiet: an exported connection has a request in flight"
+        );
         // No `..`, so that the compiler flags a new field. The ignored ones start afresh, or rule
         // out a transfer.
         let Connection {
