@@ -34,7 +34,7 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
         Suppressed(std::mem::take(&mut self.suppressed))
     }
 
-    /// Returns whether the present interval has had its line.
+    /// Returns whether the current interval has had its line.
     pub fn is_closed(&self, now_ms: u64) -> bool {
         now_ms < self.next_ms
     }
@@ -49,7 +49,7 @@ impl fmt::Display for Suppressed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
-            count => write!(f, " ({count} more since the last such line)"),
+            count => write!(f, " ({count} similar messages suppressed)"),
         }
     }
 }

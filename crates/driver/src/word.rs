@@ -1,4 +1,4 @@
-//! Blocking connections, and four-letter words sent over them.
+//! Blocking connections, and four-letter commands sent over them.
 
 use crate::Security;
 use crate::tls::{self, TlsLayer};
@@ -41,8 +41,8 @@ impl Connection {
             connection.send_encrypted()?;
             if !connection.fill()? {
                 return Err(io::Error::other(
-                    "the server has closed the connection in the TLS handshake; is this its \
-                     secureClientPort?",
+                    "the server closed the connection during the TLS handshake; check that this is \
+                     its secureClientPort",
                 ));
             }
         }
@@ -151,7 +151,7 @@ impl Write for Connection {
     }
 }
 
-/// Asks the server at an address of a host a four-letter word, and reads until it closes the
+/// Asks the server at an address of a host a four-letter command, and reads until it closes the
 /// connection.
 ///
 /// # Errors
@@ -173,8 +173,8 @@ pub fn ask(
     connection.read_answer()
 }
 
-/// Asks a four-letter word at each address of a host, until one answers. The time limit applies to
-/// each.
+/// Asks a four-letter command at each address of a host, until one answers. The time limit applies
+/// to each.
 ///
 /// # Errors
 /// As [`Connection::open_host`].
@@ -202,7 +202,8 @@ fn try_addresses<T>(
         }
         Err(error) => return Err(io::Error::new(ErrorKind::NotFound, error)),
     };
-    let mut last_error = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let mut last_error =
+        io::Error::new(ErrorKind::NotFound, "the host name resolves to no address");
     for address in addresses {
         match attempt(address) {
             Ok(done) => return Ok(done),

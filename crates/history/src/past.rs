@@ -1,4 +1,4 @@
-//! Rebuilds the znodes of a scope at a zxid, from a snapshot and the log behind it.
+//! Rebuilds the selected znodes as of a zxid, from a snapshot and the transaction logs after it.
 
 use crate::entry::{Cause, Gap};
 use crate::error::Error;
@@ -60,7 +60,7 @@ impl History<'_> {
                 }
             }
             reasons.push(format!(
-                "{} was written while transactions went on, and has some up to {exact_from}",
+                "{} is a fuzzy snapshot that includes later changes, up to zxid {exact_from}",
                 file.name
             ));
         }

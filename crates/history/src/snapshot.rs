@@ -1,4 +1,4 @@
-//! Reads the znodes of a scope from a snapshot, and passes over all others.
+//! Streams a snapshot file and keeps only the znodes that a history query selects.
 
 use crate::entry::{Data, Kind, Value};
 use crate::error::Error;
@@ -23,7 +23,7 @@ const TTL_MASK: i64 = (1 << 40) - 1;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reach {
     /// It has no effect of a transaction behind this one. Java writes a snapshot while transactions
-    /// go on, so the state is exact only once the log is replayed up to here.
+    /// continue, so the state is exact only once the log is replayed up to here.
     pub exact_from: Zxid,
     /// The last transaction up to the zxid in its name of which it has a trace.
     pub last_change: Zxid,
@@ -59,8 +59,8 @@ impl History<'_> {
             Ok(reach) => Ok(reach),
             Err(Failure::Budget(error)) => return Err(error),
             Err(Failure::File(error)) => Err(match error.kind() {
-                io::ErrorKind::NotFound => format!("{} was purged meanwhile", file.name),
-                io::ErrorKind::UnexpectedEof => format!("{} is unfinished or damaged", file.name),
+                io::ErrorKind::NotFound => format!("{} was purged during the search", file.name),
+                io::ErrorKind::UnexpectedEof => format!("{} is incomplete or corrupt", file.name),
                 _ => format!("{} cannot be read: {error}", file.name),
             }),
         };
@@ -253,7 +253,7 @@ impl Body<'_> {
         Ok(buffer)
     }
 
-    /// Reads bytes into a buffer, or passes over them.
+    /// Reads bytes into a buffer, or skips them.
     fn bytes(&mut self, mut left: usize, mut buffer: Option<&mut Vec<u8>>) -> Result<(), Failure> {
         buffer.iter_mut().for_each(|buffer| buffer.clear());
         while left > 0 {
@@ -272,5 +272,5 @@ impl Body<'_> {
 }
 
 fn damaged_length() -> Failure {
-    io::Error::new(io::ErrorKind::InvalidData, "a length in it is damaged").into()
+    io::Error::new(io::ErrorKind::InvalidData, "corrupt length field").into()
 }

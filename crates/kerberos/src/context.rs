@@ -1,4 +1,5 @@
-//! Credentials, and the contexts that are made with them.
+//! GSSAPI credentials from keytabs or ticket caches, and the security contexts that servers and
+//! clients establish with them.
 
 use crate::library::{
     Buffer, CallError, Calls, Handle, KeyValue, Library, MECHANISM, PRINCIPAL, SERVICE,
@@ -80,7 +81,7 @@ impl Owned {
         let name = library.take(name);
         library.check(major, minor)?;
         String::from_utf8(name)
-            .map_err(|_| Refusal::Kerberos("the principal is not in UTF-8".to_owned()))
+            .map_err(|_| Refusal::Kerberos("the principal is not valid UTF-8".to_owned()))
     }
 }
 
@@ -226,7 +227,7 @@ impl Initiator {
         let calls = self.library.open()?;
         let mut complaints = Vec::new();
         for (index, source) in self.sources.iter().enumerate() {
-            // Each time anew, so that tickets are renewed before they expire.
+            // Each time again, so that tickets are renewed before they expire.
             match source.acquire(&calls, name, needs_ticket || index + 1 < self.sources.len()) {
                 Ok(handle) => return Ok(Owned::new(self.library, handle, Kind::Credential)),
                 Err(complaint) => complaints.push(complaint.to_string()),
@@ -310,9 +311,9 @@ impl Context {
                 };
                 self.reset();
                 self.advance(&copy).map_err(|refusal| match refusal {
-                    Refusal::Kerberos(second) => {
-                        Refusal::Kerberos(format!("{text}; with the newest key: {second}"))
-                    }
+                    Refusal::Kerberos(second) => Refusal::Kerberos(format!(
+                        "{text}; retry with the newest key in the keytab: {second}"
+                    )),
                     other => other,
                 })
             }
@@ -321,7 +322,7 @@ impl Context {
         let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
         if step.is_open {
             // Only validated tokens are recorded, so strangers cannot fill the cache.
-            let parsed = parsed.ok_or(Refusal::Malformed("it is not an AP-REQ in DER form"));
+            let parsed = parsed.ok_or(Refusal::Malformed("not a DER-encoded Kerberos AP-REQ"));
             parsed
                 .and_then(|it| {
                     replay::record(it.fingerprint, &self.initiator()?, keys.clock_skew_s)
@@ -387,7 +388,7 @@ impl Context {
     /// failure.
     fn open(&self) -> Result<Handle, Refusal> {
         if self.context.handle.is_null() {
-            Err(Refusal::Kerberos("there is no context".to_owned()))
+            Err(Refusal::Kerberos("no GSSAPI security context is established".to_owned()))
         } else {
             Ok(self.context.handle)
         }
@@ -503,7 +504,10 @@ impl GssContext for Context {
 
     fn initiator(&mut self) -> Result<String, Refusal> {
         let peer = self.peer.as_ref().filter(|peer| !peer.handle.is_null());
-        peer.ok_or_else(|| Refusal::Kerberos("there is no peer".to_owned()))?.display()
+        peer.ok_or_else(|| {
+            Refusal::Kerberos("the GSSAPI security context has no peer name".to_owned())
+        })?
+        .display()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Options and addresses of sockets that not every system has.
+//! Socket options and address types that are not portable.
 
 pub use calls::{
     SEND_FLAGS, abstract_address, limit_backoff, limit_unacknowledged, limit_unsent, round_trip,
@@ -124,7 +124,7 @@ mod calls {
     /// # Errors
     /// Always `Unsupported`.
     pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
-        Err(io::Error::new(ErrorKind::Unsupported, "only Linux has sockets without a file"))
+        Err(io::Error::new(ErrorKind::Unsupported, "abstract Unix sockets require Linux"))
     }
 }
 

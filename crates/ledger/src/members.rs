@@ -1,4 +1,5 @@
-//! The configuration of the ensemble in a member's history.
+//! Reconciles the ensemble configuration in `/zookeeper/config` with the dynamic configuration
+//! files. They can disagree after a crash during a reconfig, or if the data was restored or copied.
 
 use log::warn;
 use oxkeeper_proto::{Zxid, path};
@@ -37,8 +38,8 @@ fn file_counts(proposed: &Config, known: &KnownConfigs, tree: &Tree, epoch: i64)
         return true;
     }
     warn!(
-        "The configuration {:x} was proposed in an earlier life of this server: its history ends \
-         with {}, before that. It is set aside",
+        "Ignoring the uncommitted dynamic configuration {:x}: the local data ends at zxid {}, \
+         before that reconfig. The data directory was probably emptied or restored",
         proposed.version,
         tree.last_zxid()
     );
@@ -70,16 +71,17 @@ fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
     version <= tree.last_zxid().0 || version <= epoch << 32
 }
 
-/// Writes the configuration in force into `/zookeeper/config`, unless the tree has a later one of
-/// the same ensemble.
+/// Writes the active configuration into `/zookeeper/config`, unless the tree has a later one of the
+/// same ensemble.
 pub fn show_members(me: Sid, in_force: &Config, tree: &mut Tree, time_ms: i64) {
     let (text, version) = (in_force.to_text(), Zxid(in_force.version.cast_signed()));
     match config_in(tree).filter(|in_tree| !is_same_ensemble(me, in_force, in_tree)) {
         None => tree.show_newer_config(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
         Some(other) => {
             warn!(
-                "The history is a copy: its configuration, {:x}, has this server at another \
-                 address. The servers of our own files count",
+                "Ignoring configuration {:x} in /zookeeper/config: it lists this server at a \
+                 different address, so the data appears to be copied from another ensemble. Using \
+                 the servers in the local configuration files",
                 other.version
             );
             tree.show_config(&text, version, time_ms);

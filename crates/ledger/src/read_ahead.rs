@@ -1,4 +1,4 @@
-//! Reads the records of a log for those who apply them.
+//! Reads transaction log records in batches, ahead of the replay that applies them to the tree.
 
 use crate::ledger::LedgerError;
 use oxkeeper_proto::Zxid;
@@ -47,7 +47,7 @@ fn read_on_two_threads(
                 batch.records.push((zxid, batch.bytes.len()));
                 if batch.bytes.len() >= BATCH_BYTES {
                     sender.send(Ok(std::mem::take(&mut batch))).map_err(|_| LedgerError {
-                        reason: "nobody takes the records".to_owned(),
+                        reason: "transaction log replay has stopped".to_owned(),
                     })?;
                 }
                 Ok(())

@@ -1,4 +1,5 @@
-//! Reads a link: packets, and the raw body of a snapshot behind the packet that announces it.
+//! Splits the input of a quorum connection into packets. The unframed snapshot that follows a SNAP
+//! packet is streamed to a file.
 
 use crate::receive::{Received, SnapshotReceiver};
 use bytes::BytesMut;
@@ -66,7 +67,10 @@ impl LinkReader {
         }
         if self.input.len() > longest.saturating_mul(2).saturating_add(bytes.len()) {
             // A packet may announce thousands of identities, each within its own bound.
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a packet that does not end"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "quorum packet exceeds the size limit",
+            ));
         }
         Ok(())
     }

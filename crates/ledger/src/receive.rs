@@ -1,4 +1,5 @@
-//! Receives a leader's snapshot into a staged file, which no server reads.
+//! Receives a leader's snapshot into a staging file. Recovery ignores that file, so an interrupted
+//! transfer leaves the old data intact.
 
 use log::info;
 use oxkeeper_proto::Zxid;
@@ -81,7 +82,7 @@ impl SnapshotReceiver {
     /// If [`SnapshotReceiver::feed`] has not returned the end.
     pub fn finish(self) -> Received {
         assert_eq!(self.signed, Some(SIGNATURE.len()), "only a whole snapshot is finished");
-        info!("The snapshot {} has come, {} bytes", self.zxid, self.bytes);
+        info!("Received snapshot {} from the leader: {} bytes", self.zxid, self.bytes);
         Received { zxid: self.zxid, on_progress: Box::new(|| {}), writer: Box::new(self.writer) }
     }
 }

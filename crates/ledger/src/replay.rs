@@ -43,7 +43,8 @@ pub fn replay(
 pub struct Stop {
     /// Its last transaction.
     pub at: Milestone,
-    /// Whether the log may go on behind it. Only a member learns later what becomes of that part.
+    /// Whether the log may continue behind it. Only a member learns later what becomes of that
+    /// part.
     pub may_have_tail: bool,
 }
 
@@ -95,7 +96,7 @@ fn replay_until(
     let (mut is_right, mut tail) = (true, is_there.then(Tail::new));
     each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
-            reason: format!("transaction {zxid} in the log cannot be read: {e}"),
+            reason: format!("cannot decode transaction {zxid} in the log: {e}"),
         })?;
         record(zxid, payload);
         if let Some(tail) = &mut tail {

@@ -1,4 +1,5 @@
-//! Reads from its files what a member may claim when it starts.
+//! Reads the epochs and history that a server may claim in elections after startup, and warns if
+//! its files show data loss.
 
 use log::warn;
 use oxkeeper_proto::{Begins, Standing};
@@ -12,7 +13,7 @@ use oxkeeper_zab::{Durable, Sid};
 /// (`newcomer-waits`). The file `initialize` has the same effect.
 ///
 /// # Errors
-/// When an epoch file is damaged or cannot be written.
+/// When an epoch file is corrupt or cannot be written.
 pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damaged> {
     let (found, logged) = (store.found(), store.logged());
     let epochs =
@@ -21,15 +22,15 @@ pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damag
         })?;
     match epochs.standing {
         Standing::Gap => warn!(
-            "{} This server has no vote before a leader has synchronised it. Is the disk of \
-             dataLogDir mounted? Otherwise wait until the others serve. Only if they never will, \
-             since what is missing is gone for good or an older copy was put on all members: \
-             start the others first, then create the file `initialize` in dataLogDir (dataDir \
-             without one) and start this server again.",
+            "{} This server cannot vote until it has synced with a leader. Check that the \
+             dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
+             Only if they never can, because the data is permanently lost or all servers were \
+             restored from an older copy: start the others first, then create the file \
+             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server.",
             epochs.reason
         ),
         Standing::New if !epochs.reason.is_empty() => {
-            warn!("{} This server begins like a new member.", epochs.reason)
+            warn!("{} This server joins the ensemble like a new member.", epochs.reason)
         }
         Standing::New | Standing::Whole => {}
     }

@@ -1,8 +1,8 @@
-//! Logins between servers (`quorum.auth.*`): mechanisms' tokens in packets, before anything else is
-//! said on a link.
+//! Quorum SASL authentication (`quorum.auth.*`): frames the tokens that servers exchange before any
+//! Zab traffic.
 //!
-//! A packet is the magic number, a status, and a token with its length. Links for elections carry
-//! their first message before it.
+//! A packet has a magic number, a status and a length-prefixed token. On election connections, the
+//! initial message precedes this exchange.
 
 use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 
@@ -59,10 +59,10 @@ pub enum QuorumError {
     #[error("Learner not trying to authenticate and authentication is required")]
     NoLogin,
     /// The bytes are no packet.
-    #[error("the peer has sent no packet of a login")]
+    #[error("the peer sent an invalid quorum authentication packet")]
     Malformed,
     /// The other side has refused us.
-    #[error("the peer has refused our login; its log says why")]
+    #[error("the peer rejected this server's authentication; see the peer's log for the reason")]
     RefusedByPeer,
     /// The peer cannot be authenticated, or is not authorized.
     #[error("{0}")]
@@ -140,7 +140,7 @@ impl QuorumAcceptor {
                 if let Verdict::Done(peer) = &verdict {
                     self.members.admit(peer)?;
                 } else if self.rounds > MOST_ROUNDS {
-                    return Err(Refusal::Malformed("the login takes too many rounds"));
+                    return Err(Refusal::Malformed("too many SASL rounds"));
                 }
                 Ok(verdict)
             });

@@ -1,4 +1,5 @@
-//! The format of the transaction log, and what the place tells where valid records end.
+//! Encodes and scans transaction log files, and classifies what follows the last valid record: a
+//! clean end, a torn write or corruption.
 //!
 //! ```text
 //! "ZKLG" 00000002 0000000000000000
@@ -36,7 +37,7 @@ pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
-/// The most bytes that are hashed in search of a valid record behind a damaged one. Hostile data
+/// The most bytes that are hashed in search of a valid record behind a corrupt one. Hostile data
 /// can look like the beginning of a record at every byte.
 const SEARCH_BUDGET_BYTES: usize = 256 << 20;
 
@@ -262,7 +263,7 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
         return Ok(Err(Problem::Short));
     }
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length;
-    // A length that is damaged is not worth its memory.
+    // A length that is corrupt is not worth its memory.
     if length > WINDOW_BYTES && sum != u64::from(bytes.sum(payload.clone())?) {
         return Ok(Err(Problem::Sum(length)));
     }
@@ -297,7 +298,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
             records_follow: find_record(bytes, 0, data_end)? != Found::None,
         });
     }
-    Ok(LogEnd::Damaged("it does not begin with ZKLG".to_owned()))
+    Ok(LogEnd::Damaged("bad magic number, expected ZKLG".to_owned()))
 }
 
 /// Judges a place where no valid record begins although data follow.
@@ -319,18 +320,13 @@ fn judge(
     };
     let follows = find_record(bytes, offset + 1, data_end)?;
     if follows == Found::Unclear {
-        let reason = format!(
-            "the record at offset {offset} is damaged, and what follows cannot be told from \
-             records"
-        );
+        let reason = format!("corrupt record at offset {offset}; valid records may follow");
         return Ok(LogEnd::Damaged(reason));
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
     if is_whole_with_wrong_length(bytes, offset, whole_to)? {
-        return Ok(LogEnd::Damaged(format!(
-            "the length of the record at offset {offset} is damaged"
-        )));
+        return Ok(LogEnd::Damaged(format!("invalid record length at offset {offset}")));
     }
     if !records_follow {
         if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
@@ -369,13 +365,13 @@ fn judge(
         return Ok(LogEnd::Torn { records_follow });
     }
     let what = match problem {
-        Problem::Length => "the length of the record",
-        Problem::Short => "the length of the record",
-        Problem::Sum(_) => "the record (its checksum does not fit)",
-        Problem::Mark(..) => "the end mark of the record",
+        Problem::Length => "invalid record length",
+        Problem::Short => "invalid record length",
+        Problem::Sum(_) => "record checksum mismatch",
+        Problem::Mark(..) => "invalid end-of-record marker",
     };
     let behind = if records_follow { "; valid records follow" } else { "" };
-    Ok(LogEnd::Damaged(format!("{what} at offset {offset} is damaged{behind}")))
+    Ok(LogEnd::Damaged(format!("{what} at offset {offset}{behind}")))
 }
 
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
@@ -394,7 +390,7 @@ fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io
 }
 
 /// Returns whether a change of one byte (in checksum, length or payload) would make a record valid.
-/// Then that byte is damaged, and the record is not one with many zeros that has lost a sector.
+/// Then that byte is corrupt, and the record is not one with many zeros that has lost a sector.
 fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) -> io::Result<bool> {
     const MODULUS: i64 = 65521;
     let (stored, _) = head_at(bytes, offset)?;

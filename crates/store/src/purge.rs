@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
-    /// ones need. Returns the removed files. Only whole snapshots count, and a damaged one stays as
+    /// ones need. Returns the removed files. Only whole snapshots count, and a corrupt one stays as
     /// long as it is newer than the oldest that stays. Replaced histories go when the new one has
     /// as many snapshots.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {
@@ -158,7 +158,7 @@ impl Store {
     pub fn remove_obsolete(&mut self, obsolete: &Obsolete, path: &Path) -> io::Result<()> {
         if !self.disk.exists(&obsolete.retained)? {
             let retained = obsolete.retained.display();
-            return Err(io::Error::other(format!("the retained snapshot {retained} is gone")));
+            return Err(io::Error::other(format!("the retained snapshot {retained} is missing")));
         }
         self.disk.remove(path)?;
         if obsolete.files.last().is_some_and(|last| last == path) {

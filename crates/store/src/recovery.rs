@@ -1,10 +1,10 @@
-//! Recovery: what counts at a start. From names and bytes of a directory to one history, or to the
-//! reason why there is none.
+//! Startup recovery: selects the snapshot and transaction logs that form a consistent history, or
+//! explains why the data directory is unusable.
 //!
-//! [`examine`] and [`recover`] change nothing. They take the newest whole snapshot and the log
-//! behind it. The log must have no hole: within an epoch each counter is the successor of the
+//! [`examine`] and [`recover`] change nothing. They take the newest valid snapshot and the logs
+//! after it. The log must have no hole: within an epoch each counter is the successor of the
 //! previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
-//! loses the rest of a file behind a damaged end mark or length. What Java itself leaves behind is
+//! loses the rest of a file behind a corrupt end mark or length. What Java itself leaves behind is
 //! accepted:
 //!
 //! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
@@ -36,7 +36,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A damaged history, and what its owner can do.
+/// A corrupt history, and what its owner can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
 pub struct Damaged {
@@ -55,7 +55,7 @@ pub enum OpenError {
     InUse(PathBuf),
     /// Logs and snapshots are in each other's directory: dataDir or dataLogDir was changed.
     Misplaced(String),
-    /// The history is damaged.
+    /// The history is corrupt.
     Damaged(Damaged),
     /// A system call has failed.
     Io(PathBuf, io::Error),
@@ -187,10 +187,10 @@ fn load_newest<T, E: fmt::Display>(
         let mut attempt = || -> Result<Loaded<T>, String> {
             let text = |error: io::Error| error.to_string();
             if foreign.contains(&name) {
-                return Err("it belongs to another history than the log".to_owned());
+                return Err("the snapshot does not match the transaction log".to_owned());
             }
             if !looks_complete(place.disk, &path).map_err(text)? {
-                return Err("it is not complete".to_owned());
+                return Err("the snapshot is incomplete".to_owned());
             }
             let reader = SnapshotReader::open(place.disk, &path).map_err(text)?;
             let (state, end) = load(reader).map_err(|error| error.to_string())?;
@@ -204,7 +204,7 @@ fn load_newest<T, E: fmt::Display>(
         };
         match attempt() {
             Ok(snapshot) => {
-                // Another compression of the same snapshot makes up for a damaged one.
+                // Another compression of the same snapshot makes up for a corrupt one.
                 snapshots.failed.retain(|failed| *failed != zxid);
                 snapshots.loaded = Some(snapshot);
                 break;
@@ -239,14 +239,15 @@ fn check_without_snapshot(
                 place.snapshots.display(),
                 notes.join("; ")
             ),
-            "Restore a snapshot from a backup; or, while the other members serve, move the \
-             version-2 directories aside, keep them, and let the server synchronise.",
+            "Restore a snapshot from a backup. Or, if the other servers have a quorum, move the \
+             version-2 directories aside, keep them, and restart the server so that it syncs from \
+             the leader.",
         ));
     }
     if !options.trust_empty_snapshot {
-        let remedy = "If this directory comes from a version before 3.5, whose servers wrote no \
-                      first snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; \
-                      otherwise restore a snapshot from a backup.";
+        let remedy = "If this directory comes from ZooKeeper 3.4 or older, which wrote no initial \
+                      snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; otherwise \
+                      restore a snapshot from a backup.";
         return Err(damaged(
             "No snapshot found, but there are log entries. Something is broken!",
             remedy,
@@ -270,7 +271,7 @@ fn open_log(place: &Place<'_>, name: &str) -> Result<LogFile, OpenError> {
 }
 
 /// Reads a directory whose files are durable. `load` reads a snapshot's body up to its terminator,
-/// and is called again for an older one if the body or its end is damaged. The `foreign` snapshots
+/// and is called again for an older one if the body or its end is corrupt. The `foreign` snapshots
 /// count as damaged.
 pub(crate) fn recover_in<T, E: fmt::Display>(
     place: &Place<'_>,
@@ -311,12 +312,13 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     odd_logs.retain(|(zxid, _)| *zxid > history.last);
     if let Some((zxid, name)) = odd_logs.first() {
         let reason = format!(
-            "{name} looks like a log that begins with zxid {zxid}, but the history ends with {}.",
+            "Misnamed transaction log: {name} appears to start at zxid {zxid}, but the other files \
+             end at zxid {}.",
             history.last
         );
         return Err(damaged(
             reason,
-            "Java would read it. Give it its proper name, or move it away.",
+            "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
         )
         .into());
     }
@@ -362,7 +364,7 @@ pub fn recover(
 /// Reads a whole snapshot and returns its body as bytes, for tools and tests.
 ///
 /// # Errors
-/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is damaged.
+/// When the file cannot be read, or [`io::ErrorKind::InvalidData`] if it is corrupt.
 pub fn read_opaque_body(mut reader: SnapshotReader) -> io::Result<(Vec<u8>, SnapshotEnd)> {
     let mut bytes = FILE_HEADER[..4].to_vec();
     bytes.extend_from_slice(&reader.header_rest());

@@ -1,5 +1,5 @@
-//! The directories of a server: opens them (locks, reads and repairs), and makes their logs and
-//! snapshots.
+//! [`Store`] owns a server's `dataDir` and `dataLogDir`. It locks, recovers and repairs them on
+//! opening, and creates the transaction logs and snapshots in them.
 
 use crate::adopt::finish_adopting;
 use crate::copy_ahead::CopyAhead;
@@ -142,7 +142,7 @@ impl Store {
     /// log.
     ///
     /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
-    /// one if a snapshot is damaged, and its error becomes one of [`Opened::notes`].
+    /// one if a snapshot is corrupt, and its error becomes one of [`Opened::notes`].
     pub fn open<T, E: fmt::Display>(
         disk: &DiskRef,
         directories: &Directories,
@@ -207,8 +207,8 @@ impl Store {
         let log_directory = LogDirectory::new(disk, directories);
         let mismatch = log_directory.check().map_err(|error| OpenError::Io(logs.clone(), error))?;
         let missing_log = match &mismatch {
-            // A member must not go on either: with the old logs it would win the election, and undo
-            // the restore on the others.
+            // A member must not continue either: with the old logs it would win the election, and
+            // undo the restore on the others.
             Some(old @ Mismatch::Old { .. }) if !is_initialized => {
                 return Err(old.for_start().into());
             }
@@ -638,8 +638,8 @@ fn make_directories(
         if !disk.exists(&directory).map_err(io_error)? {
             if !options.autocreate_directories {
                 return Err(OpenError::Directory(format!(
-                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: make \
-                     it by hand",
+                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: \
+                     create it manually",
                     directory.display()
                 )));
             }
@@ -675,7 +675,7 @@ fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenErr
             disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
         Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
     };
-    let advice = "dataDir or dataLogDir is probably not what it was";
+    let advice = "check whether dataDir and dataLogDir were changed or swapped";
     if has(&logs, "snapshot.")? {
         return Err(OpenError::Misplaced(format!(
             "Log directory has snapshot files: {}; {advice}",

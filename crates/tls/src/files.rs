@@ -1,4 +1,4 @@
-//! Reads stores from files, and notices when those change.
+//! Loads key stores and trust stores from files, and detects changes for certificate reloading.
 
 use crate::context::Reload;
 use crate::error::{Cause, OptionError};
@@ -40,7 +40,7 @@ pub(crate) struct Followed<T> {
     files: Vec<PathBuf>,
     marks: Vec<Option<Mark>>,
     pub value: T,
-    /// Why the present content of the files is not in use.
+    /// Why the current content of the files is not in use.
     pub problem: Option<OptionError>,
 }
 
@@ -138,7 +138,9 @@ impl StoreFile {
         }
         if contents.has_needless_password {
             remarks.push(
-                self.remark("the private key is not encrypted, and its password is not used"),
+                self.remark(
+                    "the private key is not encrypted, so the configured password is ignored",
+                ),
             );
         }
         contents.keys.retain(|entry| !entry.chain.is_empty());

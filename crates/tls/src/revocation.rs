@@ -1,7 +1,7 @@
-//! The revocation lists of a file, and what they say about a path.
+//! Loads CRLs from a file, and checks certificate paths against them.
 //!
-//! A list stays in force after its next update was due. Refusing everybody would turn a failed
-//! download into an outage, so health reports the list instead.
+//! A CRL stays active after its `nextUpdate` time. Rejecting all peers would turn a failed download
+//! into an outage, so a health check reports the stale CRL instead.
 
 use crate::error::{Cause, OptionError};
 use crate::lifetime::{Lifetime, Part};
@@ -18,12 +18,12 @@ use std::sync::{Arc, OnceLock};
 
 const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 
-const NO_LIST: &str = "the file has no revocation list, or a damaged one; write one list in DER \
-                       form, or any number in PEM form (openssl ca -gencrl)";
-const UNKNOWN_MEANING: &str = "a revocation list has a critical extension that is not supported, \
-                               as delta lists have; use the complete list";
-const OTHER_SIGNER: &str = "a revocation list is not signed by the trusted authority whose name it \
-                            has; get the list again, or add its issuer to the trust store";
+const NO_LIST: &str = "the file contains no CRL, or a corrupt one; provide one CRL in DER format, \
+                       or any number in PEM format (openssl ca -gencrl)";
+const UNKNOWN_MEANING: &str =
+    "a CRL has an unsupported critical extension, as delta CRLs do; use a complete CRL";
+const OTHER_SIGNER: &str = "a CRL is not signed by the trusted CA that it names as its issuer; \
+                            download the CRL again, or add its issuer to the trust store";
 
 pub(crate) struct Revocations {
     file: PathBuf,
@@ -162,7 +162,7 @@ impl Revocations {
     }
 }
 
-/// Decodes all revocation lists of a file in PEM or DER form, or none.
+/// Decodes all CRLs of a file in PEM or DER form, or none.
 pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
     // The reader of PEM skips a block that does not begin its line, as after a byte order mark or
     // in files that were joined without a line end. So each block is cut out for it.

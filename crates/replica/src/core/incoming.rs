@@ -1,5 +1,5 @@
-//! Checks transactions of other servers before they are logged or acknowledged. One that cannot be
-//! read would end this server at its commit, and again at every start.
+//! Validates transactions from other servers before they are logged or acknowledged. A malformed
+//! one would crash this server when it commits, and again on every restart.
 
 use super::{Core, Output};
 use crate::prepare::PrepareOptions;
@@ -26,18 +26,18 @@ enum Unfit {
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::Unreadable(error) => write!(f, "it cannot be read: {error}"),
-            Unfit::OtherZxid(zxid) => write!(f, "its header has the zxid {zxid}"),
-            Unfit::BadPath(path) => write!(f, "it creates a node at the invalid path {path:?}"),
+            Unfit::Unreadable(error) => write!(f, "cannot decode it: {error}"),
+            Unfit::OtherZxid(zxid) => write!(f, "its header has a different zxid, {zxid}"),
+            Unfit::BadPath(path) => write!(f, "it creates a znode at the invalid path {path:?}"),
             Unfit::NoOwner(session) => {
-                write!(f, "it creates an ephemeral node of {session}, which is no valid session id")
+                write!(f, "it creates an ephemeral znode with the invalid owner {session}")
             }
         }
     }
 }
 
 impl Core {
-    /// Passes a packet to the peer. If it contains an unfit transaction, the link is closed
+    /// Passes a packet to the peer. If it contains an invalid transaction, the link is closed
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
         self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
@@ -47,8 +47,9 @@ impl Core {
             return self.zab.handle(now_ms, Zab::Packet { link, packet });
         };
         warn!(
-            "Closing a link: its transaction {} is refused, since {unfit}. Check that the leader \
-             runs a supported version, with the same extendedTypesEnabled as this server",
+            "Closing the quorum connection after invalid transaction {}: {unfit}. Check that the \
+             leader runs a supported version and has the same extendedTypesEnabled setting as this \
+             server",
             packet.zxid
         );
         self.outputs.push_back(Output::Peer(PeerStep::Close { link }));
@@ -58,7 +59,7 @@ impl Core {
 
 /// Returns the transaction that a packet contains.
 fn transaction(packet: &Packet) -> Option<&[u8]> {
-    /// INFORMANDACTIVATE has the number of the next leader before the transaction.
+    /// INFORMANDACTIVATE has the next leader's server id before the transaction.
     const LEADER_BYTES: usize = 8;
     let data = packet.data.as_deref()?;
     match packet.kind {

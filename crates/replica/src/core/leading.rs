@@ -1,5 +1,6 @@
-//! The core of a leader: checks writes, makes transactions of them and proposes these. Global
-//! sessions expire here and nowhere else. A standalone server is a leader without learners.
+//! Request processing on the leader: validates writes from its own clients and from learners,
+//! proposes them as transactions, and answers them on commit. Only the leader creates, moves and
+//! expires global sessions. A standalone server is a leader without learners.
 
 use super::downgrade::Downgrade;
 use super::expiry::Expiry;
@@ -35,7 +36,7 @@ pub(super) enum LearnerRequest {
     Forwarded(Forwarded),
     /// The learner, and the sessions that it has heard from, with their timeouts in milliseconds.
     Touch(Sid, Vec<(SessionId, i32)>),
-    /// The question whether a session that a client wants to resume is alive, with the timeout in
+    /// Asks whether a reconnecting client's session is still valid, with its timeout in
     /// milliseconds.
     Revalidate(LinkId, SessionId, i32),
 }
@@ -50,8 +51,7 @@ pub(super) struct Forwarded {
     pub auth: Vec<AuthId>,
 }
 
-/// A client whose session is unknown here. It gets this answer when a quorum has confirmed this
-/// leader.
+/// A pending "session expired" reply. It is sent once a quorum has confirmed this leader.
 pub(super) struct Denial {
     session: SessionId,
     pub asker: Owner,
@@ -85,6 +85,10 @@ impl Core {
             sessions.keep(now.mono_ms, session, timeout_ms);
         }
         self.clients.take_touched();
+        debug_assert!(
+            sessions.all().all(|(_, session, _)| session.owner.is_none()),
+            "owner-follows: a session has an owner before its first write"
+        );
         self.role = Role::Leading(Box::new(Leader {
             preparer: Preparer::new(&self.options, tree),
             sessions,
@@ -97,7 +101,7 @@ impl Core {
         self.review_dialect(tree);
     }
 
-    /// Adds the counters of a term that ends to those since the start.
+    /// Adds the counters of a term that ends to those since startup.
     pub(super) fn count_term(&mut self, preparer: &mut Preparer) {
         self.work += preparer.work();
         preparer.move_over_quota_to(&mut self.over_quota);
@@ -242,7 +246,10 @@ impl Core {
     ) {
         let Ok(CreateSessionTxn { time_out }) = CreateSessionTxn::read(&mut Reader::new(body))
         else {
-            warn!("A learner asks for session {session} without a timeout");
+            warn!(
+                "Rejecting createSession for session {session} from a learner: the request has no \
+                 timeout"
+            );
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
         let (owner, sessions) = (self.learner(link), &mut self.role.leading().sessions);
@@ -357,6 +364,7 @@ impl Core {
 impl Core {
     /// Handles a write of a client of this server.
     pub(super) fn write(&mut self, now: Now, tree: &Tree, write: Write) {
+        debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
@@ -457,7 +465,7 @@ impl Core {
         let (preparer, next) = self.next_txn(now, session, cxid);
         let zxid = next.zxid;
         let Some((payload, plan)) = preparer.write(&next, tree, write, refuses_ephemerals) else {
-            warn!("Failed to process a request of session {session}: it cannot be decoded");
+            warn!("Failed to process a request of session {session}: malformed request");
             return match origin {
                 Some(origin) => self.answer(ErrorCode::MARSHALLING_ERROR, origin),
                 None => self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None),
@@ -561,9 +569,8 @@ impl Core {
         self.role.leading().committed = commits;
     }
 
-    /// Takes the first commits, as long as they are those of the requests at the head of the queue
-    /// and change no session. Does the same for them as [`Core::commit_own`], without moving each
-    /// entry of the queue.
+    /// Fast path of [`Core::commit_own`] for a run of commits that match the head of the queue and
+    /// neither open nor close a session. It avoids moving each entry.
     fn commit_writes(&mut self, commits: &mut VecDeque<(Zxid, Bytes)>) {
         let count = self
             .in_flight
@@ -623,7 +630,7 @@ impl Core {
 
     /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
     /// with an error. Sessions that they would have opened are closed; sessions that they would
-    /// have closed live on.
+    /// have closed stay valid.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
@@ -658,7 +665,7 @@ impl Core {
         if let Role::Leading(leader) = &mut self.role
             && std::mem::take(&mut leader.is_disk_full)
         {
-            info!("There is room for the transaction log again: writes are accepted");
+            info!("Disk space is available for the transaction log again; accepting writes");
         }
     }
 }

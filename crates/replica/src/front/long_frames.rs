@@ -1,5 +1,5 @@
-//! Notes requests and replies that approach the limit of a frame, for the server's health, and
-//! logs the replies that exceed a limit.
+//! Records requests and replies that approach the packet size limit (`jute.maxbuffer`), so that
+//! health checks can warn before clients fail. Also logs replies that exceed a server limit.
 
 use super::Front;
 use crate::java_address::JavaAddress;
@@ -31,8 +31,8 @@ pub struct LongFrame {
 }
 
 impl Front {
-    /// Notes a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's data
-    /// are left out: the tree reports those for as long as it holds them.
+    /// Records a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's
+    /// data are left out: the tree reports those for as long as it holds them.
     #[cold]
     pub fn note_long_request(&mut self, slot: u32, frame: &[u8]) {
         const OF_ONE_NODE: [OpCode; 6] = [
@@ -52,8 +52,8 @@ impl Front {
         }
     }
 
-    /// Notes a reply that Java's client nearly refuses. `request` is the body of the request, or
-    /// empty if the front no longer has it.
+    /// Records a reply that is close to the Java client's size limit. `request` is the body of the
+    /// request, or empty if the front no longer has it.
     #[cold]
     pub(super) fn note_long_reply(&mut self, slot: u32, op: OpCode, request: &[u8], bytes: usize) {
         let path = match op {
@@ -75,19 +75,19 @@ impl Front {
             Excess::MultiRead => {
                 let Some(more) = self.gates.multi_read.pass(now.mono_ms) else { return };
                 warn!(
-                    "A multiRead of session {session} from {peer} has a reply of more than {} MiB, \
-                     so its last operations fail with ThrottledOp. Let the client read fewer \
-                     znodes at a time{more}",
+                    "Response to a multiRead of session {session} from {peer} exceeds {} MiB; the \
+                     remaining operations fail with ThrottledOp. Read fewer znodes per \
+                     request{more}",
                     MULTI_READ_LIMIT_BYTES >> 20
                 );
             }
             Excess::Frame => {
                 let Some(more) = self.gates.frame.pass(now.mono_ms) else { return };
                 warn!(
-                    "A read of session {session} from {peer} fails with MarshallingError, since \
-                     its reply would exceed the 2 GiB of a frame. For a list, delete some of the \
-                     children by name and spread them over several parents; for a multiRead, read \
-                     fewer znodes at a time{more}"
+                    "Read by session {session} from {peer} failed with MarshallingError: the \
+                     response would exceed the packet limit of 2 GiB. For getChildren, delete some \
+                     children by name and spread them over several parents; for multiRead, read \
+                     fewer znodes per request{more}"
                 );
             }
         }

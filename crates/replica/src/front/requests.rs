@@ -25,7 +25,8 @@ use oxkeeper_tree::Tree;
 const REQUEST_HEADER_BYTES: usize = 8;
 /// A longer SetWatches is registered in parts of this size, which take about a slice each.
 const WATCHES_PART_BYTES: usize = 32 << 10;
-/// A very long one has larger parts, one of so many of what is left, since each cut moves the rest.
+/// A very long SetWatches is split into larger parts, at least this fraction of the remainder,
+/// since each split moves the rest.
 const MOST_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
@@ -45,7 +46,8 @@ impl Front {
         let Ok(RequestHeader { xid, kind }) = RequestHeader::read(&mut r) else {
             let connection = &self.connections[slot as usize];
             warn!(
-                "Close of session {}: a frame from {} is too short for a request",
+                "Closing the connection of session {}: packet from {} is too short for a request \
+                 header",
                 connection.session,
                 JavaAddress(connection.peer)
             );
@@ -152,7 +154,7 @@ impl Front {
             && self.pace.has_clock()
     }
 
-    /// `identities` are those of a parked request; without them the connection's count.
+    /// `identities` are those of a parked request; `None` uses the connection's current ones.
     #[inline(always)]
     fn reading<'a>(
         &'a mut self,
@@ -254,8 +256,8 @@ impl Front {
         let connection = &mut self.connections[context.slot as usize];
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
-                "Close of session {}: a request of {} bytes from {} is one too many beyond \
-                 largeRequestMaxBytes",
+                "Closing the connection of session {}: request of {} bytes from {} would take the \
+                 pending large requests over largeRequestMaxBytes",
                 connection.session,
                 body.len() + REQUEST_HEADER_BYTES,
                 JavaAddress(connection.peer)
