@@ -1,5 +1,5 @@
-//! The command line and the environment: which action, which file, which properties.
-//! [`super::load`] reads their values.
+//! Parses the server's command line and JVM flag variables into an action, a configuration source
+//! and `-D` properties. [`super::load`] then validates the values.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -14,13 +14,11 @@ use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 use super::{jvm, rows};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
-pub const USAGE: &str = "\
-Usage: oxkeeper [server] [-Dkey=value ...] [zoo.cfg]
+pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [zoo.cfg]
        oxkeeper [server] [-Dkey=value ...] <port> <dataDir> [tickTime] [maxClientCnxns]
        oxkeeper --version | --help
-Without any argument: a standalone server on port 2181 with its data in ./data.
--D words in the environment variables SERVER_JVMFLAGS and JVMFLAGS count too; \
-those of the command line win.";
+Without arguments, runs a standalone server on port 2181 with its data in ./data.
+-D flags are also read from SERVER_JVMFLAGS and JVMFLAGS; the command line takes precedence.";
 
 /// Files beside zoo.cfg that all scripts read.
 pub const FILES_OF_SCRIPTS: &[&str] = &["zookeeper-env.sh", "java.env"];
@@ -58,7 +56,7 @@ pub struct Request {
     pub definitions: Vec<Definition>,
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
-    /// The protection that other variables ask for.
+    /// Security settings found in other environment variables.
     pub wishes: Vec<Wish>,
     /// The content of the zoo.cfg in `source`, if a reload has read it already.
     pub content: Option<Vec<u8>>,
@@ -75,7 +73,7 @@ impl Request {
             let definitions = words.iter().filter_map(|word| definition(word, name));
             definitions.filter(|it| has_effect(&it.key)).for_each(|it| request.add(it));
         }
-        // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last of equal -D words counts.
+        // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last -D flag for a key wins.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             let words = split_words(&variable(name).unwrap_or_default());
             let words = jvm::expand_files(words.clone()).unwrap_or_else(|error| {
@@ -101,7 +99,7 @@ impl Request {
                 self.notices.push(unreplaced(flag));
             } else if flag.starts_with('-') {
                 // Without its value: a flag such as -javaagent:... may contain a password.
-                let message = format!("{prefix}{} is a flag of the JVM; ignored", flag_name(flag));
+                let message = format!("{prefix}Ignoring JVM flag {}", flag_name(flag));
                 self.notices.push(Notice { level: Level::Info, message });
             } else {
                 // Not shown: it is often the rest of a value with a space, such as a password.
@@ -120,7 +118,7 @@ impl Request {
         Self { source: Source::File(file.to_owned()), ..Self::of_variables(variable) }
     }
 
-    /// Adds a `-D` word of the command line.
+    /// Adds a `-D` flag from the command line.
     pub fn define(&mut self, word: &str) {
         definition(word, COMMAND_LINE).into_iter().for_each(|it| self.add(it));
     }
@@ -130,8 +128,8 @@ impl Request {
         self.definitions.sort_by_key(|it| it.origin == OVERRIDING_VARIABLE);
     }
 
-    /// Returns the protection that the files of the scripts ask for in properties which this
-    /// request lacks.
+    /// Returns the security settings in the scripts' environment files that were not passed to the
+    /// server.
     pub(super) fn lost_wishes(&self) -> Vec<Wish> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
@@ -162,6 +160,7 @@ impl Request {
     #[must_use]
     pub fn lost_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
+        // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
         let lost = |name: &&str| {
             let file = zoo_cfg.with_file_name(name);
             let warn = |message: String| {
@@ -174,8 +173,8 @@ impl Request {
                 Ok(bytes) => bytes,
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                     return warn(
-                        "cannot be read by this user, so that what it defines is missed: let the \
-                         server's group read it"
+                        "is not readable, so every setting in it is missed: give the server's \
+                         group read access"
                             .to_owned(),
                     );
                 }
@@ -183,8 +182,8 @@ impl Request {
             };
             if is_utf16(&bytes) {
                 return warn(
-                    "is saved as UTF-16, which no shell reads, so that what it defines is missed: \
-                     save it as UTF-8"
+                    "is saved as UTF-16, which a shell cannot read, so every setting in it is \
+                     missed: save it as UTF-8"
                         .to_owned(),
                 );
             }
@@ -200,7 +199,8 @@ impl Request {
                      save it without one"
                 }
                 () if text.contains('\u{a0}') => {
-                    "there is a no-break space in it, which separates no words: type it anew"
+                    "it contains a no-break space, which does not separate arguments: replace it \
+                     with a normal space"
                 }
                 // The script has read the file, so the definition was conditional or unused.
                 () if *name != FILE_OF_PACKAGES && self.definition(SCRIPT_PROPERTY).is_some() => {
@@ -208,13 +208,13 @@ impl Request {
                 }
                 () => {
                     "start with zkServer.sh or the package's service, which read that file, or \
-                     give the words in SERVER_JVMFLAGS"
+                     set the flags in SERVER_JVMFLAGS"
                 }
             };
             if keys.is_empty() {
                 None
             } else {
-                warn(format!("defines {}, which this start would miss: {remedy}", keys.join(", ")))
+                warn(format!("defines {}, which the server would miss: {remedy}", keys.join(", ")))
             }
         };
         files.iter().filter_map(lost).collect()
@@ -320,7 +320,7 @@ pub fn parse(
         0 => Source::Defaults,
         1 => Source::File(words.remove(0).into()),
         2..=4 => Source::Words(words),
-        count => return Err(usage(&format!("{count} arguments are too many"))),
+        count => return Err(usage(&format!("too many arguments ({count})"))),
     };
     Ok(Invocation::Serve(request))
 }
@@ -347,7 +347,7 @@ fn definition(word: &str, origin: &'static str) -> Option<Definition> {
     Some(Definition { key: key.to_owned(), value: value.to_owned(), origin })
 }
 
-/// Returns the keys of the `-Dkey=...` words in a script of variables, each once. Values may be
+/// Returns the keys of the `-Dkey=...` flags in a script of variables, each once. Values may be
 /// secrets. Properties for clients are left out.
 fn defined_keys(script: &str) -> Vec<&str> {
     let mut keys = Vec::new();
@@ -395,7 +395,7 @@ fn is_unreplaced(word: &str) -> bool {
 }
 
 fn unreplaced(word: &str) -> Notice {
-    let message = format!("{word} is ignored: no shell has put the variable's value in its place");
+    let message = format!("{word} is ignored: the variable was not expanded by a shell");
     Notice { level: Level::Warn, message }
 }
 
@@ -587,10 +587,7 @@ mod tests {
         let notices: Vec<_> = request.notices.iter().map(|one| one.message.as_str()).collect();
         assert_eq!(
             notices,
-            [
-                "SERVER_JVMFLAGS: -Xmx1g is a flag of the JVM; ignored",
-                "JVMFLAGS: -javaagent is a flag of the JVM; ignored"
-            ]
+            ["SERVER_JVMFLAGS: Ignoring JVM flag -Xmx1g", "JVMFLAGS: Ignoring JVM flag -javaagent"]
         );
     }
 

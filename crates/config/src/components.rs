@@ -1,4 +1,5 @@
-//! The options of the components that a server consists of, as its configuration sets them.
+//! Converts [`ServerConfig`] into the option types of the tree, store, replica and Zab crates,
+//! which do not depend on this one.
 
 use super::dynamic::DynamicFiles;
 use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression, ZooKeeperVersion};
@@ -121,8 +122,8 @@ impl ServerConfig {
         }
     }
 
-    /// Returns how long clients are kept without a leader: no longer than a follower may serve
-    /// reads unheard, milliseconds.
+    /// Returns how long client connections stay open without a leader. The cap is `syncLimit`, the
+    /// time for which a partitioned ZooKeeper follower also serves reads.
     pub fn keep_clients_ms(&self) -> u64 {
         let Some(ensemble) = &self.ensemble else { return 0 };
         let most_ms = u64::from(self.tick_time_ms) * u64::from(ensemble.options.sync_limit);

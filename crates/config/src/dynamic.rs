@@ -1,10 +1,11 @@
-//! The files that hold the members of an ensemble whose configuration may change while it runs. As
-//! in Java, `<zoo.cfg>.dynamic.<version>` has the active configuration, zoo.cfg names that file,
-//! and `<zoo.cfg>.dynamic.next` has a proposed one. A copy of both beside the history
-//! ([`ConfigCopy`]) is for directories that cannot be written.
+//! Writes the dynamic configuration files after a reconfig.
 //!
-//! Files are replaced atomically and durably, so that our servers and Java's start after a crash at
-//! any time. [`super::load`] reads them.
+//! As in Java, `<zoo.cfg>.dynamic.<version>` holds the active configuration, zoo.cfg points to it,
+//! and `<zoo.cfg>.dynamic.next` holds a proposed one. Both are also copied to the data directory
+//! ([`ConfigCopy`]), in case the configuration directory is read-only.
+//!
+//! Files are replaced atomically and durably, so that Oxkeeper and ZooKeeper can start after a
+//! crash at any point. [`super::load`] reads them.
 
 use crate::build::is_quorum_key;
 use crate::rows;
@@ -40,11 +41,11 @@ impl DynamicFiles {
         let copy_file = snap_dir.join(ConfigCopy::NAME);
         let mut files = Self { config_file, files_beside, copy_file, copy, is_copy_only: false };
         if let Err(failure) = files.forget_unfinished() {
-            warn!("What an earlier run did not finish beside zoo.cfg cannot be removed: {failure}");
+            warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
         if let Some(Err(failure)) = at_once.map(|step| files.carry_out(step)) {
             // The file has no effect.
-            warn!("An old configuration cannot be removed: {failure}");
+            warn!("Cannot remove an outdated dynamic configuration file: {failure}");
         }
         if last_seen.is_none() {
             files.set_next_aside();
@@ -96,16 +97,16 @@ impl DynamicFiles {
             (Ok(()), Ok(())) => Ok(()),
             (Ok(()), Err(failure)) => {
                 warn!(
-                    "The configuration cannot be written beside {config_file} ({failure}): a \
-                     restart goes by the copy in {copy_file}. Let this user write there, or a \
-                     server of Apache ZooKeeper would begin with the old members"
+                    "Cannot write the dynamic configuration next to {config_file} ({failure}); a \
+                     restart will use the copy in {copy_file}. Make the directory writable, or a \
+                     rollback to Apache ZooKeeper would start with the old membership"
                 );
                 Ok(())
             }
             (Err(failure), Ok(())) => {
                 warn!(
-                    "The configuration cannot be copied to {copy_file} ({failure}): it is kept \
-                     beside {config_file} only"
+                    "Cannot copy the dynamic configuration to {copy_file} ({failure}); it is \
+                     saved only next to {config_file}"
                 );
                 Ok(())
             }
@@ -120,12 +121,15 @@ impl DynamicFiles {
             let aside = beside(&next, ".aside");
             match fs::rename(&next, &aside) {
                 Ok(()) => warn!(
-                    "{} was left by an earlier life of this server: it is {} now",
+                    "Renamed stale proposed configuration {} to {}",
                     next.display(),
                     aside.display()
                 ),
                 Err(failure) => {
-                    warn!("{} does not count, and cannot be set aside: {failure}", next.display())
+                    warn!(
+                        "Cannot rename stale proposed configuration {}; ignoring it: {failure}",
+                        next.display()
+                    )
                 }
             }
         }
@@ -133,7 +137,11 @@ impl DynamicFiles {
 
     fn activate_beside(&mut self, config: &Config) -> io::Result<()> {
         self.files_beside.activate(config).into_iter().try_for_each(|step| self.carry_out(step))?;
-        info!("Configuration {:x} is kept beside {}", config.version, self.config_file.display());
+        info!(
+            "Saved dynamic configuration {:x} next to {}",
+            config.version,
+            self.config_file.display()
+        );
         self.files_beside.activated(config).map_or(Ok(()), |step| self.carry_out(step))
     }
 
@@ -176,7 +184,7 @@ pub fn back_up(config_file: &Path) {
     let copied =
         fs::read(config_file).and_then(|text| replace(&beside(config_file, ".bak"), &text));
     if let Err(failure) = copied {
-        warn!("{} cannot be copied to .bak: {failure}", config_file.display());
+        warn!("Cannot back up {} to .bak: {failure}", config_file.display());
     }
 }
 
@@ -197,7 +205,7 @@ fn pointing_to(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
             [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name].contains(&key);
         is_member || has_client_port && is_client_port
     };
-    // The file was valid at the start. If it has been damaged since, it stays as it is.
+    // The file was valid at the start. If it has been corrupted since, it stays as it is.
     let entries = properties::parse(text).unwrap_or_default();
     let moved: BTreeSet<usize> = entries
         .iter()
@@ -272,10 +280,10 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(directory_of(path))?.sync_all()
 }
 
-/// Reads the copy beside the history, if there is one.
+/// Reads the copy in the data directory, if there is one.
 ///
 /// # Errors
-/// The file cannot be read, or is damaged.
+/// The file cannot be read, or is corrupt.
 pub(super) fn read_copy(path: &Path) -> io::Result<Option<ConfigCopy>> {
     match fs::read_to_string(path) {
         Ok(text) => text.parse::<ConfigCopy>().map(Some).map_err(io::Error::other),

@@ -26,7 +26,7 @@ impl fmt::Display for NeedsShell {
         write!(
             formatter,
             "{} needs a shell; only assignments such as JVMFLAGS=\"-Dname=value $JVMFLAGS\" are \
-             read here",
+             supported",
             self.what
         )
     }
@@ -193,7 +193,7 @@ impl Reader<'_> {
     /// Returns the next character within quotes, and `None` behind the closing one.
     fn quoted(&mut self, quote: char) -> Result<Option<char>, NeedsShell> {
         match self.next() {
-            None => self.refuse(format!("a {quote} that is never closed")),
+            None => self.refuse(format!("an unclosed {quote}")),
             Some(character) => Ok(Some(character).filter(|character| *character != quote)),
         }
     }
@@ -287,7 +287,7 @@ mod tests {
             ("\nA=`hostname`", 2, "`"),
             ("A=secret B", 1, "B"),
             ("[ -n \"$A\" ] && A=1", 1, "["),
-            ("A=\"secret", 1, "a \" that is never closed"),
+            ("A=\"secret", 1, "an unclosed \""),
             ("A=${B#x}", 1, "${B...}"),
             (". other", 1, "."),
         ] {

@@ -1,16 +1,16 @@
-//! The table of four-letter words, and the whitelist that allows them. `oxkeeper-monitor` renders
-//! their answers.
+//! Defines the four-letter commands and their whitelist. `oxkeeper-monitor` renders the responses.
 
 macro_rules! words {
     ($($(#[doc = $answer:literal])+ $variant:ident $name:literal [$($need:ident),*];)*) => {
-        /// A four-letter word: the first four bytes of a connection. Only `stmk` has an argument.
+        /// A four-letter command: the first four bytes of a connection. Only `stmk` has an
+        /// argument.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Command {
             $($(#[doc = $answer])+ $variant,)*
         }
 
         impl Command {
-            /// All words.
+            /// All commands.
             pub const ALL: [Command; [$($name),*].len()] = [$(Command::$variant,)*];
 
             /// Returns the name in the whitelist and in messages.
@@ -20,14 +20,14 @@ macro_rules! words {
                 }
             }
 
-            /// Returns what the word answers, for the manual.
+            /// Returns what the command answers, for the manual.
             pub const fn answer(self) -> &'static str {
                 match self {
                     $(Command::$variant => concat!($($answer),+).trim_ascii_start(),)*
                 }
             }
 
-            /// Returns the parts of a `ServerView` that the word prints.
+            /// Returns the parts of a `ServerView` that the command prints.
             pub const fn needs(self) -> Needs {
                 match self {
                     $(Command::$variant => Needs { $($need: true,)* ..Needs::NOTHING },)*
@@ -37,12 +37,12 @@ macro_rules! words {
     };
 }
 
-// What the word answers, its variant, its name, and the parts of the view that it prints.
+// What the command answers, its variant, its name, and the parts of the view that it prints.
 words! {
     /// The busiest paths: reads per second, writes per second, path. (Oxkeeper only.)
     Busy "busy" [busy_paths];
-    /// The heaviest clients with their processor time, bytes, watches and ephemerals, as JSON. It
-    /// names their identities only if a client without a login has ADMIN on `/`. (Oxkeeper only.)
+    /// The top clients with their CPU time, bytes, watches and ephemerals, as JSON. Includes
+    /// identities only if unauthenticated clients have ADMIN on `/`. (Oxkeeper only.)
     Clts "clts" [connections];
     /// The active configuration.
     Conf "conf" [configuration, directory_sizes];
@@ -56,22 +56,22 @@ words! {
     Dump "dump" [sessions];
     /// The environment of the process.
     Envi "envi" [environment];
-    /// The operations of ClickHouse Keeper, each with 1 if it is offered now. The word is unknown
-    /// without `oxkeeper.clickhouse.enabled`. (From ClickHouse Keeper.)
+    /// ClickHouse Keeper's feature flags, with 1 for each enabled one. Requires
+    /// `oxkeeper.clickhouse.enabled`. (From ClickHouse Keeper.)
     Ftfl "ftfl" [keeper_features];
     /// The trace mask.
     Gtmk "gtmk" [];
     /// Digests of the tree by zxid, one for every 128th transaction.
     Hash "hash" [digests];
-    /// Whether the server and its ensemble are healthy, and if not, what is wrong, since when and
-    /// what to do, as JSON. Always allowed. (Oxkeeper only.)
+    /// Server and ensemble health as JSON, with the start time and remedy of each problem. Always
+    /// allowed. (Oxkeeper only.)
     Hlth "hlth" [health];
     /// `ro` if the server serves reads only, otherwise `rw`.
     Isro "isro" [];
     /// All metrics.
     Mntr "mntr" [metrics, health];
-    /// Asks the leader to hand the leadership over to this server. Only if the whitelist names it;
-    /// `*` is not enough. (From ClickHouse Keeper.)
+    /// Requests a leadership transfer to this server. Must be whitelisted by name, not by `*`.
+    /// (From ClickHouse Keeper.)
     Rqld "rqld" [];
     /// `imok`, as long as the process runs.
     Ruok "ruok" [];
@@ -79,7 +79,7 @@ words! {
     Srst "srst" [];
     /// Version, mode and statistics of the server.
     Srvr "srvr" [statistics];
-    /// What `srvr` answers, with the connections.
+    /// The output of `srvr`, plus the connections.
     Stat "stat" [connections, statistics];
     /// Sets the trace mask to the eight bytes that follow, big-endian.
     Stmk "stmk" [];
@@ -87,10 +87,10 @@ words! {
     Wchc "wchc" [watches_by_session];
     /// Watches by path.
     Wchp "wchp" [watches_by_path];
-    /// Numbers of watches.
+    /// Watch counts.
     Wchs "wchs" [watch_summary];
-    /// If this server is the leader, it hands over to another. Only if the whitelist names it; `*`
-    /// is not enough. (From ClickHouse Keeper.)
+    /// On the leader, transfers leadership to another server. Must be whitelisted by name, not by
+    /// `*`. (From ClickHouse Keeper.)
     Ydld "ydld" [];
     /// Nothing: telnet sends it when it is closed.
     TelnetClose "telnet close" [];
@@ -101,7 +101,7 @@ impl Command {
     /// length of a request.
     const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
-    /// Returns the word in the first four bytes of a connection. Only lower case counts.
+    /// Returns the command in the first four bytes of a connection. Only lower case counts.
     pub fn parse(bytes: &[u8; 4]) -> Option<Command> {
         if *bytes == Self::TELNET_CLOSE {
             return Some(Command::TelnetClose);
@@ -109,17 +109,17 @@ impl Command {
         Self::ALL.into_iter().find(|command| command.name().as_bytes() == bytes)
     }
 
-    /// Returns the word with this name in the whitelist.
+    /// Returns the command with this name in the whitelist.
     pub fn find(name: &str) -> Option<Command> {
         Self::ALL.into_iter().find(|command| command.name() == name)
     }
 
-    /// Whether the word changes the ensemble, so that the whitelist has to name it.
+    /// Whether the command changes the ensemble, so that the whitelist has to name it.
     pub const fn moves_leader(self) -> bool {
         matches!(self, Command::Rqld | Command::Ydld)
     }
 
-    /// Returns the answer to a word that the whitelist does not allow.
+    /// Returns the answer to a command that the whitelist does not allow.
     pub fn refusal(self) -> String {
         format!("{} is not executed because it is not in the whitelist.\n", self.name())
     }
@@ -177,7 +177,7 @@ impl Needs {
     };
 }
 
-/// The allowed words.
+/// The allowed commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Whitelist {
     allowed: [bool; Command::ALL.len()],
@@ -206,12 +206,12 @@ impl Whitelist {
         Self { allowed }
     }
 
-    /// Whether a word is executed.
+    /// Whether a command is executed.
     pub fn allows(&self, command: Command) -> bool {
         self.allowed[command as usize]
     }
 
-    /// Returns the allowed words, for the log.
+    /// Returns the allowed commands, for the log.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + '_ {
         Command::ALL.iter().filter(|command| self.allows(**command)).map(|command| command.name())
     }

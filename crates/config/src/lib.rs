@@ -6,7 +6,7 @@
 //! | [`args`], [`jvm`] | the command line, and the part of it that is meant for a JVM |
 //! | [`table`], [`value`] | all options, and the kinds of their values |
 //! | `rows`, `key` | the definition of each option, and the constants by which code names it |
-//! | `manual` | renders `docs/configuration.md` |
+//! | `manual` | renders `docs/reference/configuration.md` |
 //! | `build` | reads and checks the values: [`load`]; [`Outline`] for scripts and tools |
 //! | `legible` | shows text of zoo.cfg that is not ASCII in messages |
 //! | `components` | the options of other crates, made from the configuration |
@@ -14,7 +14,7 @@
 //! | `secrets` | what is shown as `***` |
 //! | [`dynamic`] | members that may change while the server runs |
 //! | [`auto_reconfig`] | the files of members that change the configuration by themselves |
-//! | [`four_letter`] | the four-letter words and their whitelist |
+//! | [`four_letter`] | the four-letter commands and their whitelist |
 //! | [`environment`] | files of variables that scripts source |
 //! | [`rate_limits`] | the file of rate limits |
 //!
@@ -82,7 +82,7 @@ pub struct ConfigError {
 /// A message about the configuration, to be logged when the log has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
-    /// How loud.
+    /// The log level.
     pub level: log::Level,
     /// One line, without secrets.
     pub message: String,
@@ -209,7 +209,7 @@ impl SnapshotCompression {
     }
 }
 
-/// The port for clients, their sessions, and the limits for them. Each field is an option of
+/// The client port, their sessions, and the limits for them. Each field is an option of
 /// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClientOptions {
@@ -242,7 +242,7 @@ pub struct ClientOptions {
     pub connection_throttle: ConnectionThrottle,
     /// largeRequest*.
     pub large_requests: LargeRequests,
-    /// oxkeeper.reactors; `None`: one for each processor, up to 8.
+    /// oxkeeper.reactors; `None`: one for each CPU, up to 8.
     pub reactors: Option<usize>,
     /// oxkeeper.maxUnsentBytes; `None`: by the memory of the container.
     pub max_unsent_bytes: Option<usize>,
@@ -358,7 +358,7 @@ pub struct SaslOptions {
 /// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecurityOptions {
-    /// secureClientPort with secureClientPortAddress: the port for clients that takes TLS alone.
+    /// secureClientPort with secureClientPortAddress: the client port that takes TLS alone.
     pub secure_client_address: Option<SocketAddr>,
     /// clientPort is not set, and clients have only the port for TLS.
     pub is_secure_only: bool,
@@ -385,12 +385,12 @@ pub struct SecurityOptions {
     /// ssl.*, ssl.quorum.* and metricsProvider.ssl.*, by their names in zoo.cfg.
     /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
-    /// The protection that was asked for and is not in force.
+    /// Security settings that are configured but not enforced.
     pub dropped: Vec<wishes::Wish>,
 }
 
 impl SecurityOptions {
-    /// Whether a port for clients takes TLS.
+    /// Whether a client port takes TLS.
     #[must_use]
     pub fn takes_tls_clients(&self) -> bool {
         self.secure_client_address.is_some() || self.client_port_unification
@@ -429,7 +429,7 @@ pub struct ServerConfig {
     pub jute_max_buffer_bytes: u32,
     /// jute.maxbuffer.extrasize, at least 1024.
     pub jute_max_buffer_extra_bytes: u32,
-    /// The port for clients, and the limits for them.
+    /// The client port, and the limits for them.
     pub clients: ClientOptions,
     /// Logs and snapshots.
     pub storage: StorageOptions,
@@ -507,7 +507,7 @@ impl ServerConfig {
         {
             if self.storage.data_dir_autocreate {
                 std::fs::create_dir_all(&directory).map_err(|error| {
-                    unusable(&format!("{} ({option}) cannot be made: {error}", directory.display()))
+                    unusable(&format!("cannot create {} ({option}): {error}", directory.display()))
                 })?;
             }
         }
@@ -525,7 +525,7 @@ impl ServerConfig {
             let shown = directory.display();
             if directory.is_dir() {
                 probe_writable(&directory).map_err(|error| {
-                    unusable(&format!("{shown} ({option}) cannot be written to: {error}"))
+                    unusable(&format!("{shown} ({option}) is not writable: {error}"))
                 })?;
             } else if directory.exists() {
                 return Err(unusable(&format!("{shown} ({option}) is not a directory")));
@@ -536,7 +536,7 @@ impl ServerConfig {
             } else if let Some(parent) = directory.ancestors().find(|parent| parent.exists()) {
                 probe_writable(parent).map_err(|error| {
                     unusable(&format!(
-                        "{shown} ({option}) cannot be made in {}: {error}",
+                        "cannot create {shown} ({option}) in {}: {error}",
                         parent.display()
                     ))
                 })?;
@@ -553,8 +553,8 @@ impl ServerConfig {
                         .map_err(|error| unusable(&format!("{shown} cannot be read: {error}")))?
                 {
                     return Err(unusable(&format!(
-                        "{shown} ({option}) holds {kind}; dataDir and dataLogDir may have been \
-                         changed: move the files"
+                        "{shown} ({option}) contains {kind}; check whether dataDir and dataLogDir \
+                         were changed or swapped, and move the files to the correct directory"
                     )));
                 }
             }

@@ -1,4 +1,4 @@
-//! The options for operators: AdminServer, metrics provider, log and audit log.
+//! Typed options of the AdminServer, the metrics provider, the server log and the audit log.
 
 use crate::{ConfigError, EXIT_INVALID_INVOCATION};
 use oxkeeper_tls::ClientAuth;
@@ -90,8 +90,8 @@ impl AdminConfig {
             (true, false) => Ok(Some(ClientAuth::None)),
             (false, true) => Err(ConfigError {
                 exit_code: EXIT_INVALID_INVOCATION,
-                message: "admin.needClientAuth=true: the port has no TLS, so that clients cannot \
-                          show a certificate; add admin.forceHttps=true"
+                message: "admin.needClientAuth=true requires TLS on the AdminServer port; add \
+                          admin.forceHttps=true"
                     .to_owned(),
             }),
             (false, false) => Ok(None),

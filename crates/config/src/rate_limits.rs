@@ -1,4 +1,4 @@
-//! Reads the file of rate limits. `docs/rate-limits.md` describes it:
+//! Reads the file of rate limits. `docs/operate/rate-limits.md` describes it:
 //!
 //! ```text
 //! identity digest:solr  reads=2000 writes=200
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// Each request is compared with all rules for paths.
 const MOST_RULES: usize = 1000;
 const MOST_FILE_BYTES: u64 = 1 << 20;
-/// Longer words are cut off in messages.
+/// Longer tokens are truncated in messages.
 const LONGEST_SHOWN_CHARS: usize = 80;
 const UNITS: [(&str, u64); 7] = [
     ("b", 1),
@@ -63,7 +63,7 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
         return Err(error(None, format!("cannot be read: {cause}; an empty file sets no limits")));
     }
     if bytes.len() as u64 > MOST_FILE_BYTES {
-        return Err(error(None, "is longer than 1 MiB; is it the right file?".to_owned()));
+        return Err(error(None, "is larger than 1 MiB; check the path".to_owned()));
     }
     parse(&saved::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
 }
@@ -82,7 +82,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
         if rules.iter().any(is_same) {
             let subject = shown(&rule.subject.to_string());
             return Err(fail(format!(
-                "{subject} has a rule already; put all its rates on one line"
+                "duplicate rule for {subject}; put all its rates on one line"
             )));
         }
         if rules.len() == MOST_RULES {
@@ -105,13 +105,13 @@ fn words(line: &str) -> Result<Vec<String>, String> {
         };
         let end = if rest.starts_with('=') { 1 } else { rest.find(is_end).unwrap_or(rest.len()) };
         if is_quoted {
-            return Err("a quote is not closed; add the second \"".to_owned());
+            return Err("unclosed quote; add the closing \"".to_owned());
         }
         words.push(rest[..end].replace('"', ""));
         rest = rest[end..].trim_start();
     }
     match words.iter().any(|word| word.contains(char::REPLACEMENT_CHARACTER)) {
-        true => Err("a character is not UTF-8; save the file as UTF-8".to_owned()),
+        true => Err("invalid UTF-8; save the file as UTF-8".to_owned()),
         false => Ok(words),
     }
 }
@@ -125,8 +125,8 @@ fn rule(words: &[String]) -> Result<Rule, String> {
         _ => {
             let word = shown(&words[0]);
             return Err(format!(
-                "{word} is no kind of rule; begin with identity, address or path, or with # for a \
-                 comment"
+                "unknown rule type {word}; start the line with identity, address or path, or with \
+                 # for a comment"
             ));
         }
     };
@@ -142,16 +142,13 @@ fn rule(words: &[String]) -> Result<Rule, String> {
             ("mode", Some("="), Some(value)) => {
                 rule.only_counts = value.eq_ignore_ascii_case("count");
                 if !rule.only_counts && !value.eq_ignore_ascii_case("delay") {
-                    return Err(format!(
-                        "the mode {} is unknown; use delay or count",
-                        shown(value)
-                    ));
+                    return Err(format!("unknown mode {}; use delay or count", shown(value)));
                 }
             }
             _ => {
                 return Err(format!(
-                    "{} is no setting; use reads=N, writes=N, bytes=N or mode=count, and quotes \
-                     around a name with blanks",
+                    "invalid setting {}; use reads=N, writes=N, bytes=N or mode=count, and quote \
+                     names that contain spaces",
                     shown(&setting[0])
                 ));
             }
@@ -170,12 +167,12 @@ fn identity(text: &str) -> Result<Subject, String> {
         "ip" => address(name),
         // The word is not repeated, since it may contain a password.
         "digest" if name.contains(':') => {
-            Err("a digest identity is named by its user alone, as in digest:alice".to_owned())
+            Err("a digest identity takes only the user name, as in digest:alice".to_owned())
         }
         scheme @ ("digest" | "sasl" | "x509") if !name.is_empty() => {
             Ok(Subject::Identity { scheme: scheme.to_owned(), name: name.to_owned() })
         }
-        _ => Err("the identity is wrong; write digest:USER, sasl:NAME or x509:SUBJECT".to_owned()),
+        _ => Err("invalid identity; use digest:USER, sasl:NAME or x509:SUBJECT".to_owned()),
     }
 }
 
@@ -185,7 +182,7 @@ fn address(text: &str) -> Result<Subject, String> {
         let address: IpAddr = host.trim_start_matches('[').trim_end_matches(']').parse().ok()?;
         let length: u8 = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Some(length), |bits| bits.parse().ok().filter(|n| *n <= length))?;
-        // Clients of IPv4 have such addresses on a port for both kinds, and count as IPv4.
+        // On a dual-stack port, IPv4 clients have IPv4-mapped addresses and are treated as IPv4.
         Some(match address.to_canonical() {
             mapped if mapped != address => {
                 Subject::Address { address: mapped, bits: bits.checked_sub(96)? }
@@ -195,8 +192,8 @@ fn address(text: &str) -> Result<Subject, String> {
     };
     parsed().ok_or_else(|| {
         format!(
-            "{} is no address; write one like 10.1.2.3, 10.1.0.0/16 or fd00::/8, without a host \
-             name or port",
+            "invalid address {}; use an IP address or CIDR range without a port, such as \
+             10.1.2.3, 10.1.0.0/16 or fd00::/8",
             shown(text)
         )
     })
@@ -206,7 +203,7 @@ fn path(text: &str) -> Result<Subject, String> {
     let path = text.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(text);
     if oxkeeper_proto::path::validate(path).is_err() || path.ends_with('*') {
         return Err(format!(
-            "{} is no path; write one like /app, which covers all znodes below it, too",
+            "invalid path {}; use a path such as /app, which covers its whole subtree",
             shown(text)
         ));
     }
@@ -225,10 +222,10 @@ fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, Stri
     let rate = || NonZeroU64::new(digits.parse::<u64>().ok()?.checked_mul(factor?)?);
     rate().ok_or_else(|| {
         let unit =
-            if units.is_empty() { "" } else { ", which may end in kB, MB, GB, KiB, MiB or GiB" };
+            if units.is_empty() { "" } else { ", optionally with kB, MB, GB, KiB, MiB or GiB" };
         format!(
-            "{} is no rate of {key}; write a whole number of at least 1 for each second{unit}, or \
-             leave it out for no limit",
+            "invalid rate {} for {key}; use a positive integer per second{unit}, or omit it for \
+             no limit",
             shown(text)
         )
     })
@@ -272,26 +269,26 @@ mod tests {
     #[test]
     fn a_wrong_line_is_named_with_its_cause() {
         for (line, cause) in [
-            ("user a reads=1", "\"user\" is no kind of rule"),
-            ("identity", "the identity is wrong"),
-            ("identity alice reads=1", "the identity is wrong"),
-            ("identity digest:a:secret reads=1", "by its user alone"),
-            ("identity \"sasl:a reads=1", "a quote is not closed"),
-            ("address zk1 reads=1", "\"zk1\" is no address"),
-            ("address 10.0.0.0/33 reads=1", "is no address"),
-            ("path app reads=1", "is no path"),
-            ("path /app/* reads=1", "is no path"),
-            ("path /a b reads=1", "\"b\" is no setting"),
+            ("user a reads=1", "unknown rule type \"user\""),
+            ("identity", "invalid identity"),
+            ("identity alice reads=1", "invalid identity"),
+            ("identity digest:a:secret reads=1", "only the user name"),
+            ("identity \"sasl:a reads=1", "unclosed quote"),
+            ("address zk1 reads=1", "invalid address \"zk1\""),
+            ("address 10.0.0.0/33 reads=1", "invalid address"),
+            ("path app reads=1", "invalid path"),
+            ("path /app/* reads=1", "invalid path"),
+            ("path /a b reads=1", "invalid setting \"b\""),
             ("path /a", "has no rate"),
-            ("path /a reads", "is no setting"),
-            ("path /a reads=0", "\"0\" is no rate of reads"),
-            ("path /a reads=1,000", "is no rate"),
-            ("path /a reads=1.5", "is no rate"),
-            ("path /a bytes=1M", "may end in kB"),
-            ("path /a bytes=99999999999999GiB", "is no rate"),
+            ("path /a reads", "invalid setting"),
+            ("path /a reads=0", "invalid rate \"0\" for reads"),
+            ("path /a reads=1,000", "invalid rate"),
+            ("path /a reads=1.5", "invalid rate"),
+            ("path /a bytes=1M", "optionally with kB"),
+            ("path /a bytes=99999999999999GiB", "invalid rate"),
             ("path /a reads=1 reads=2", "set twice"),
             ("path /a reads=1 mode=drop", "use delay or count"),
-            ("path /x/ writes=2", "has a rule already"),
+            ("path /x/ writes=2", "duplicate rule"),
         ] {
             let (number, problem) = parse(&format!("path /x reads=1\n{line}")).expect_err(line);
             assert!(number == 2 && problem.contains(cause), "{line}: {problem}");

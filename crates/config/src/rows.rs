@@ -146,35 +146,36 @@ const POSITIVE: Kind = java_int(1, i32::MAX as i64);
 const LONG: Kind = java_int(i64::MIN, i64::MAX);
 
 // Reasons that several options share.
-const OBSERVERS_SYNC: &str =
-    "Observers always write a log and snapshots: after a restart they need only what they missed.";
+const OBSERVERS_SYNC: &str = "Observers always write logs and snapshots, so that they can sync \
+                              incrementally after a restart.";
 const NO_DELAY: &str = "TCP_NODELAY is always on.";
-const OWN_THREADS: &str = "Threads here are the reactors (oxkeeper.reactors) and one log thread.";
-const NO_NETTY: &str = "There is one network layer, and it is not Netty.";
-const JVM_ONLY: &str = "There is no JVM here.";
-const OWN_TICKETS: &str = "Tickets are got with the keytab when they are needed.";
-const CLIENT_ONLY: &str = "A client's option; scripts share JVMFLAGS between client and server.";
+const OWN_THREADS: &str =
+    "Oxkeeper uses client I/O threads (oxkeeper.reactors) and one log thread instead.";
+const NO_NETTY: &str = "Oxkeeper does not use Netty.";
+const JVM_ONLY: &str = "Oxkeeper has no JVM.";
+const OWN_TICKETS: &str = "Tickets are obtained with the keytab on demand.";
+const CLIENT_ONLY: &str =
+    "This is a client option; the scripts pass JVMFLAGS to both client and server.";
 const LOGS_TO_STDERR: &str = "There is no trace log.";
-const OWN_ADDRESSES: &str = "All addresses of a server are tried: for elections a \
-    quarter of a second apart, for a leader a second.";
-const NEVER_BLOCKS: &str = "Sockets never block here.";
-const OWN_CHAIN: &str = "There are no chains of processors here.";
-const OWN_LOG: &str = "The log goes where `root.logger`, `log.dir` and `log.file` say.";
-const TEST_ONLY: &str = "Only Java's own tests use it.";
+const OWN_ADDRESSES: &str =
+    "All addresses of a server are tried, 250 ms apart for elections and 1 s apart for the leader.";
+const NEVER_BLOCKS: &str = "All sockets are non-blocking.";
+const OWN_CHAIN: &str = "Oxkeeper has no request processor chain.";
+const OWN_LOG: &str = "Configure logging with `root.logger`, `log.dir` and `log.file`.";
+const TEST_ONLY: &str = "Only ZooKeeper's tests use it.";
 const UNREAD_REQUESTS: &str =
-    "Requests that are held back lie unread in their socket and go with it.";
-const OWN_BATCHES: &str = "The log thread syncs what is waiting, and collects while it syncs.";
+    "Throttled requests stay unread in the socket and are dropped when it closes.";
+const OWN_BATCHES: &str = "Writes that arrive during an fsync are batched into the next one.";
 const NO_DEAD_WATCHERS: &str = "Dead watchers are removed at once.";
-const NO_REPLY_CACHE: &str = "Replies are encoded faster than they would be looked up.";
-const ONE_LEVEL: &str = "The level is root.logger's.";
-const ALWAYS_RELOADS: &str = "Changed certificates are always read anew.";
-const NO_CRL: &str = "Revocation lists are not fetched from the addresses in certificates; remove \
-    the option, and name a file with ssl.revocationList.location or \
-    ssl.quorum.revocationList.location.";
-const NO_OCSP: &str =
-    "OCSP is not supported; remove the option, and issue certificates with a short life.";
-const OWN_PATH_STATS: &str = "The busiest paths are told by the word `busy`, `oxkeeper cli top` \
-    and the console, not in the log.";
+const NO_REPLY_CACHE: &str = "There is no response cache: encoding is faster than a lookup.";
+const ONE_LEVEL: &str = "Set the level with root.logger.";
+const ALWAYS_RELOADS: &str = "Changed certificates are always reloaded.";
+const NO_CRL: &str = "CRLs are not fetched from distribution points; remove the option, and set \
+                      ssl.revocationList.location or ssl.quorum.revocationList.location to a CRL \
+                      file.";
+const NO_OCSP: &str = "OCSP is not supported; remove the option, and use short-lived certificates.";
+const OWN_PATH_STATS: &str =
+    "Use the four-letter command `busy`, `oxkeeper cli top` or the console.";
 
 /// The largest tickTime whose default session timeouts (2 and 20 ticks) still fit Java's int.
 const MAX_TICK_TIME_MS: i64 = i32::MAX as i64 / 20;

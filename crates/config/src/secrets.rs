@@ -1,8 +1,7 @@
-//! Which settings are shown as `***` in the log, by the AdminServer and by `oxkeeper preflight`
-//! (CVE-2026-24308).
+//! Masks secrets as `***` in the log, the AdminServer and `oxkeeper preflight` (CVE-2026-24308).
 //!
-//! A misspelled key is unknown, so the value of an unknown key is a secret unless its name shows
-//! the contrary.
+//! An unknown key may be a misspelled password option, so its value is masked too, unless its name
+//! is clearly harmless.
 
 use super::table::{self, OptionRow};
 use super::value::Kind;
@@ -13,7 +12,7 @@ const MASK: &str = "***";
 /// Words in the names of secrets.
 const WORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
 
-/// The beginnings of properties of the JVM that is meant for ZooKeeper.
+/// Prefixes of the JVM's own properties.
 const JVM: [&str; 10] =
     ["com.sun.", "file.", "java.", "jdk.", "line.", "log4j", "logback.", "os.", "sun.", "user."];
 

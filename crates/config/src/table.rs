@@ -1,8 +1,8 @@
 //! The table of options: a row for each zoo.cfg key and each property of ZooKeeper 3.9.
 //!
-//! The rows, defined in `src/rows`, set the fields of the configuration and make the manual
-//! (`docs/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.6 unless the
-//! row says otherwise.
+//! The rows, defined in `src/rows`, set the fields of the configuration and generate the reference
+//! (`docs/reference/configuration.md`, see [`render_markdown`]). Defaults are those of Java 3.9.6
+//! unless the row says otherwise.
 
 use crate::rows::SUBJECTS;
 use crate::value::{Kind, Value};
@@ -31,7 +31,7 @@ pub struct OptionRow {
     /// The heading in ZooKeeper's administrator's guide, if it looks like a name but is another
     /// one.
     pub guide_title: Option<&'static str>,
-    /// The values with which it asks for protection, if there are any.
+    /// For a security setting, the values that enable it.
     pub protects: Option<Protects>,
 }
 
@@ -49,8 +49,8 @@ pub enum Place {
     BareProperty,
 }
 
-/// The values with which an option asks for protection. Such a request is reported if it is made in
-/// a place where it has no effect; see [`crate::wishes`].
+/// The values that enable a security setting. Such a value is reported if it is set where it has no
+/// effect; see [`crate::wishes`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protects {
     /// `true`.
@@ -89,7 +89,7 @@ pub enum Status {
     EnsembleOnly(Reader<Setter<MemberOptions>>),
     /// No. Setting it causes a warning with this text, and the server runs without it.
     KnownNotYet(&'static str),
-    /// No, and it asks for protection. The server does not start with it.
+    /// No, and it is a security setting, so the server refuses to start with it.
     Protective(&'static str),
     /// It has no effect here, for this reason.
     Ignored(&'static str),

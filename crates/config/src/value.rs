@@ -1,4 +1,4 @@
-//! The kinds of values that options have, and how they are read from text.
+//! The value types of options and their parsers, which accept the same syntax as ZooKeeper.
 
 use oxkeeper_java_text::number::decode;
 use oxkeeper_java_text::properties::trim;
@@ -270,11 +270,11 @@ impl Kind {
                 .map(|choice| if choice.is_empty() { "(empty)" } else { choice })
                 .collect::<Vec<_>>()
                 .join(", "),
-            Kind::HoursOrDuration => "integer with ms, s, m, h, d, or hours".to_owned(),
+            Kind::HoursOrDuration => "hours, or an integer with ms, s, m, h or d".to_owned(),
             Kind::Path => "path".to_owned(),
             Kind::Host => "host name or address".to_owned(),
             Kind::Class => "class name".to_owned(),
-            Kind::List => "comma list".to_owned(),
+            Kind::List => "comma-separated list".to_owned(),
             Kind::Text => "text".to_owned(),
             Kind::Secret => "text, never logged".to_owned(),
         }

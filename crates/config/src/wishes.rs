@@ -1,5 +1,6 @@
-//! Requests for protection, wherever they were made. [`super::load`] compares them with the options
-//! in force, so that none is dropped silently. Those that stop the start are judged there.
+//! Finds requested security settings, including those in places that Oxkeeper does not read, such
+//! as JVM properties and the variables of other container images. [`super::load`] compares them
+//! with the active options, so that a migration never weakens security silently.
 
 use super::args::split_words;
 use super::rows;
@@ -19,7 +20,7 @@ const OF_JVM: [&str; 9] = [
     "ocsp.enable",
 ];
 
-/// Variables whose `-D` words the JVM, Kafka's scripts or other launchers obey.
+/// Variables whose `-D` flags the JVM, Kafka's scripts or other launchers obey.
 const FLAG_VARIABLES: [&str; 8] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -45,18 +46,18 @@ const ALIASES: [(&str, &str); 8] = [
     ("ZOO_TLS_QUORUM_ENABLE", rows::SSL_QUORUM.name),
 ];
 
-/// A request for protection. It has no value, which may be a secret.
+/// A requested security setting. Its value is not stored, since it may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wish {
-    /// The option that would give the protection, or a property of the JVM.
+    /// The option that would enforce it, or a JVM property.
     pub option: &'static str,
     /// Where it was asked for.
     pub place: String,
 }
 
 impl Wish {
-    /// Returns the wish in a setting, if it asks for protection. The key may have the prefix of
-    /// properties.
+    /// Returns `None` unless the value enables a security setting. The key may start with
+    /// `zookeeper.`.
     pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
         let name = key.strip_prefix("zookeeper.").unwrap_or(key);
         // Many guides have this key, which no ZooKeeper reads.
@@ -78,7 +79,10 @@ impl Wish {
     /// Says what is missing.
     #[must_use]
     pub fn text(&self) -> String {
-        format!("{} asks for the protection of {}, which is not in force", self.place, self.option)
+        format!(
+            "{} requests the security setting {}, which is not enforced",
+            self.place, self.option
+        )
     }
 
     /// Says what to do about it.
@@ -86,15 +90,15 @@ impl Wish {
     pub fn remedy(&self) -> String {
         match self.option {
             _ if self.is_for_jvm() => {
-                "only a JVM obeys it; use the options ssl.* of zoo.cfg, and remove it".to_owned()
+                "it only applies to a JVM; replace it with the ssl.* options in zoo.cfg".to_owned()
             }
             option if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name => {
                 "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned()
             }
             option if option.starts_with("java.") => {
-                format!("give -D{option}=FILE in SERVER_JVMFLAGS, or remove the request")
+                format!("set -D{option}=FILE in SERVER_JVMFLAGS, or remove the ineffective setting")
             }
-            option => format!("set {option} in zoo.cfg, or remove the request"),
+            option => format!("set {option} in zoo.cfg, or remove the ineffective setting"),
         }
     }
 
@@ -103,8 +107,7 @@ impl Wish {
         OF_JVM.contains(&self.option)
     }
 
-    /// Returns whether the option gives the protection with this value, which is `None` if it is
-    /// not set.
+    /// Returns whether the option is enforced with this value, which is `None` if it is not set.
     pub(super) fn is_met_by(&self, value: Option<&Value>) -> bool {
         let Some(row) = table::find(self.option) else { return false };
         let default = row.kind.parse(row.default);
@@ -129,8 +132,8 @@ fn options() -> impl Iterator<Item = &'static str> {
     table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(OF_JVM)
 }
 
-/// Returns the wishes in the variables that a JVM or an image would obey. `variable` gives their
-/// values.
+/// Returns the security settings in the variables that a JVM or an image would obey. `variable`
+/// gives their values.
 pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Wish> {
     let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
     let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());

@@ -35,8 +35,8 @@ fn a_request_without_effect_is_reported() {
 fn a_choice_that_cannot_work_stops_the_start() {
     for (option, expected) in [
         ("Type=URI", "allowed: SDN, SAN"),
-        ("SanMatchType=0", "have no form as text"),
-        ("SanMatchType=URI", "clientCertIdSanMatchType=URI is wrong"),
+        ("SanMatchType=0", "has no text form"),
+        ("SanMatchType=URI", "clientCertIdSanMatchType=URI is invalid"),
         ("SanMatchRegex=a(b", "`(b` is not closed"),
         ("SanExtractMatcherGroupIndex=1", "has no such group; allowed: 0 to 0"),
     ] {

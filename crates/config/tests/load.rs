@@ -262,51 +262,55 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         (
             "clientPort=2181x",
             "",
-            "zoo.cfg:3: clientPort=2181x is wrong; allowed: integer from 0 to 65535",
+            "zoo.cfg:3: clientPort=2181x is invalid; allowed: integer from 0 to 65535",
         ),
         ("\n\nclientPort=70000", "", "zoo.cfg:5: clientPort=70000"),
         ("clientPort=-1", "", "clientPort=-1"),
-        ("tickTime=0", "", "tickTime=0 is wrong; allowed: integer from 1"),
+        ("tickTime=0", "", "tickTime=0 is invalid; allowed: integer from 1"),
         (
             "oxkeeper.leaderSilenceMs=299",
             "",
-            "oxkeeper.leaderSilenceMs=299 is wrong; allowed: 0, or integer from 300",
+            "oxkeeper.leaderSilenceMs=299 is invalid; allowed: 0, or integer from 300",
         ),
-        ("oxkeeper.reactors=0", "", "oxkeeper.reactors=0 is wrong; allowed: integer from 1 to 64"),
-        ("tickTime=", "", "tickTime= is wrong"),
-        ("standaloneEnabled=yes", "", "standaloneEnabled=yes is wrong; allowed: true, false"),
-        ("electionAlg=1", "", "electionAlg=1 is wrong; allowed: 3"),
+        (
+            "oxkeeper.reactors=0",
+            "",
+            "oxkeeper.reactors=0 is invalid; allowed: integer from 1 to 64",
+        ),
+        ("tickTime=", "", "tickTime= is invalid"),
+        ("standaloneEnabled=yes", "", "standaloneEnabled=yes is invalid; allowed: true, false"),
+        ("electionAlg=1", "", "electionAlg=1 is invalid; allowed: 3"),
         ("peerType=leader", "", "allowed: participant, observer"),
         ("minSessionTimeout=5\nmaxSessionTimeout=4", "", "minSessionTimeout (5 ms)"),
         ("tickTime=10\nminSessionTimeout=500", "", "maxSessionTimeout (200 ms)"),
-        ("clientPortAddress=no.such.host.invalid", "", "no.such.host.invalid has no address"),
+        ("clientPortAddress=no.such.host.invalid", "", "cannot resolve host no.such.host.invalid"),
         ("snapSizeLimitInKb=0", "", "snapSizeLimitInKb=0"),
         // Where Java goes on with less protection, or with another limit than the other members
         // have.
         (
             "sessionRequireClientSASLAuth=yes",
             "",
-            "sessionRequireClientSASLAuth=yes is wrong; allowed: true, false",
+            "sessionRequireClientSASLAuth=yes is invalid; allowed: true, false",
         ),
-        ("enforce.auth.enabled=1", "", "enforce.auth.enabled=1 is wrong"),
-        ("", "-Djute.maxbuffer=10M", "-D (SERVER_JVMFLAGS): jute.maxbuffer=10M is wrong"),
-        ("largeRequestMaxBytes=0", "", "largeRequestMaxBytes=0 is wrong"),
-        ("tickTime=\"2000\"", "", "leave the quotes out"),
-        ("server.1=\"a:1:2\"", "", "leave the quotes out"),
-        ("server.1=a:1:2 # first", "", "a comment cannot stand behind a value"),
-        ("tickTime=2000\u{a0}", "", "perhaps a blank of another kind"),
-        ("dataDir=", "", "dataDir= is wrong"),
+        ("enforce.auth.enabled=1", "", "enforce.auth.enabled=1 is invalid"),
+        ("", "-Djute.maxbuffer=10M", "-D (SERVER_JVMFLAGS): jute.maxbuffer=10M is invalid"),
+        ("largeRequestMaxBytes=0", "", "largeRequestMaxBytes=0 is invalid"),
+        ("tickTime=\"2000\"", "", "remove the quotes"),
+        ("server.1=\"a:1:2\"", "", "remove the quotes"),
+        ("server.1=a:1:2 # first", "", "inline comments are not supported"),
+        ("tickTime=2000\u{a0}", "", "such as a no-break space"),
+        ("dataDir=", "", "dataDir= is invalid"),
         ("a=\\u00zz", "", "zoo.cfg:3: malformed"),
-        ("autopurge.purgeInterval=1w", "", "allowed: integer with ms, s, m, h, d, or hours"),
-        ("metricsProvider.className=", "", "metricsProvider.className= is wrong"),
+        ("autopurge.purgeInterval=1w", "", "allowed: hours, or an integer with ms, s, m, h or d"),
+        ("metricsProvider.className=", "", "metricsProvider.className= is invalid"),
         (
             "metricsProvider.className=my.Provider",
             "",
-            "there is no metricsProvider.className=my.Provider",
+            "unsupported metricsProvider.className=my.Provider",
         ),
-        ("admin.commandURL=commands", "", "admin.commandURL=commands is wrong"),
-        ("admin.commandURL=/", "", "admin.commandURL=/ is wrong"),
-        ("log.maxfilesize=many", "", "log.maxfilesize=many is wrong"),
+        ("admin.commandURL=commands", "", "admin.commandURL=commands is invalid"),
+        ("admin.commandURL=/", "", "admin.commandURL=/ is invalid"),
+        ("log.maxfilesize=many", "", "log.maxfilesize=many is invalid"),
         // Protection.
         (
             "secureClientPortAddress=127.0.0.1",
@@ -321,9 +325,9 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         (
             "secureClientPort=2281\nssl.crl=true\nssl.keyStore.password=hunter2",
             "",
-            "ssl.crl=true asks for protection",
+            "ssl.crl=true is an unsupported security setting",
         ),
-        ("secureClientPort=2281\nssl.clientAuth=maybe", "", "ssl.clientAuth=maybe is wrong"),
+        ("secureClientPort=2281\nssl.clientAuth=maybe", "", "ssl.clientAuth=maybe is invalid"),
         (
             "enforce.auth.enabled=true",
             "",
@@ -337,24 +341,23 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         (
             "enforce.auth.enabled=yes\nenforce.auth.schemes=digest",
             "",
-            "enforce.auth.enabled=yes is wrong",
+            "enforce.auth.enabled=yes is invalid",
         ),
         (
             "",
             "-Dzookeeper.sessionRequireClientSASLAuth=true",
             "Authentication scheme sasl is not available.",
         ),
-        ("authProvider.1=my.Provider", "", "authProvider.1=my.Provider asks for protection"),
         (
-            "ssl.quorum.crl=true",
+            "authProvider.1=my.Provider",
             "",
-            "ssl.quorum.crl=true asks for protection that this version cannot give: Revocation \
-             lists",
+            "authProvider.1=my.Provider is an unsupported security setting",
         ),
+        ("ssl.quorum.crl=true", "", "ssl.quorum.crl=true is an unsupported security setting: CRLs"),
         (
             "quorum.auth.enableSasl=yes",
             "",
-            "quorum.auth.enableSasl=yes is wrong; allowed: true, false",
+            "quorum.auth.enableSasl=yes is invalid; allowed: true, false",
         ),
         // Ensembles.
         ("server.1=a:1:2\nserver.2=b:1:2\ninitLimit=5\nsyncLimit=2", "", "myid file is missing"),
@@ -389,7 +392,7 @@ fn what_is_wrong_is_named_with_exit_code_2() {
             "dataDir=/d\nclientPortAddress=127.0.0.1\n",
             "clientPortAddress is set but clientPort is not",
         ),
-        ("dataDir=/d\nclientPort=x\ntickTime=y\n", "tickTime=y is wrong"),
+        ("dataDir=/d\nclientPort=x\ntickTime=y\n", "tickTime=y is invalid"),
     ] {
         let error = load_whole(text, "").unwrap_err();
         assert_eq!(error.exit_code, 2);
@@ -425,7 +428,11 @@ fn the_cause_is_told_however_the_file_was_saved() {
         (utf16(u16::to_le_bytes, ""), &["zoo.cfg is saved as UTF-16"]),
         (
             bytes("datadir=/d\nclientport=2181\n"),
-            &["zoo.cfg:1: datadir is not", "is dataDir meant?", "is clientPort meant?"],
+            &[
+                "zoo.cfg:1: unknown option datadir",
+                "did you mean dataDir?",
+                "did you mean clientPort?",
+            ],
         ),
     ] {
         let sandbox = Sandbox::new();
@@ -503,49 +510,45 @@ fn what_is_odd_is_warned_of() {
         (
             "tickTime=2000 # ms",
             "",
-            "tickTime=2000 # ms: a comment cannot stand behind a value; read as 2000",
+            "tickTime=2000 # ms: inline comments are not supported; read as 2000",
         ),
         ("reconfigEnabled=true\t#x", "", "read as true"),
         ("maxCnxns=5 # x", "", "read as 5"),
-        ("dataLogDir=/nonexistent/l # x", "", "a path with # in it"),
+        ("dataLogDir=/nonexistent/l # x", "", "the text after it are part of the path"),
         (
             "dataLogDir=~/zookeeper",
             "",
-            "zoo.cfg:3: dataLogDir=~/zookeeper: no shell reads this value",
+            "zoo.cfg:3: dataLogDir=~/zookeeper: ~ and $ are not expanded",
         ),
         (
             "dataLogDir=/nonexistent/${HOST}",
             "",
-            "dataLogDir=/nonexistent/${HOST}: no shell reads this value",
+            "dataLogDir=/nonexistent/${HOST}: ~ and $ are not expanded",
         ),
         // What Java takes without a word though it means something else.
         (
             "skipACL=true",
             "",
-            "zoo.cfg:3: skipACL=true is wrong, and no counts, as in Java; allowed: yes, no",
+            "zoo.cfg:3: skipACL=true is invalid; using no, as ZooKeeper does; allowed: yes, no",
         ),
-        ("skipACL=yes # for now", "", "skipACL=yes # for now is wrong, and no counts"),
-        ("forceSync=false", "", "forceSync=false is wrong, and yes counts"),
-        ("leaderServes=No", "", "leaderServes=No is wrong, and yes counts"),
-        ("admin.enableServer=no", "", "admin.enableServer=no is wrong, and false counts"),
-        ("digest.enabled=1", "", "digest.enabled=1 is wrong, and false counts"),
-        ("maxCnxns=many", "", "maxCnxns=many is wrong, and 0 counts"),
+        ("skipACL=yes # for now", "", "skipACL=yes # for now is invalid; using no"),
+        ("forceSync=false", "", "forceSync=false is invalid; using yes"),
+        ("leaderServes=No", "", "leaderServes=No is invalid; using yes"),
+        ("admin.enableServer=no", "", "admin.enableServer=no is invalid; using false"),
+        ("digest.enabled=1", "", "digest.enabled=1 is invalid; using false"),
+        ("maxCnxns=many", "", "maxCnxns=many is invalid; using 0"),
         (
             "",
             "-Dzookeeper.maxCnxns=many",
-            "-D (SERVER_JVMFLAGS): maxCnxns=many is wrong, and 0 counts",
+            "-D (SERVER_JVMFLAGS): maxCnxns=many is invalid; using 0",
         ),
         (
             "jute.maxbuffer.extrasize=x",
             "",
-            "jute.maxbuffer.extrasize=x is wrong, and the default counts",
+            "jute.maxbuffer.extrasize=x is invalid; using the default",
         ),
-        ("clientPortAddress=", "", "clientPortAddress is empty, which Java takes for 127.0.0.1"),
-        (
-            "admin.serverAddress=",
-            "",
-            "admin.serverAddress is empty, which Java takes for 127.0.0.1",
-        ),
+        ("clientPortAddress=", "", "clientPortAddress is empty; using 127.0.0.1"),
+        ("admin.serverAddress=", "", "admin.serverAddress is empty; using 127.0.0.1"),
         (
             "enforce.auth.enabled=false\nenforce.auth.schemes=digest",
             "",
@@ -556,43 +559,39 @@ fn what_is_odd_is_warned_of() {
             "",
             "ssl.keyStore.location has no effect without secureClientPort",
         ),
-        (
-            "metricsProvider.ssl.foo=1",
-            "",
-            "metricsProvider.ssl.foo is not an option that ZooKeeper knows",
-        ),
+        ("metricsProvider.ssl.foo=1", "", "unknown option metricsProvider.ssl.foo"),
         ("ensembleAuthName=a", "", "ensembleAuthName has no effect without authProvider"),
-        ("ssl.some.new.thing=x", "", "ssl.some.new.thing is not an option that ZooKeeper knows"),
-        ("ssl.truststore.location=x", "", "is ssl.trustStore.location meant?"),
-        ("connectionMaxTokens=5", "", "is connection_throttle_tokens meant?"),
-        ("dataLogDir=\"/nonexistent/l\"", "", "the quotes are a part of the path"),
-        ("dataLogDir=/nonexistent/gr\u{f6}\u{df}e", "", "if /nonexistent/gr\u{f6}\u{df}e is meant"),
-        ("tickTme=5", "", "tickTme is not an option that ZooKeeper knows; is tickTime meant?"),
-        ("datadir=/x", "", "is dataDir meant?"),
-        ("snaCpount=5", "", "is snapCount meant?"),
-        ("frobnicate=5", "", "zoo.cfg:3: frobnicate is not an option that ZooKeeper knows"),
+        ("ssl.some.new.thing=x", "", "unknown option ssl.some.new.thing"),
+        ("ssl.truststore.location=x", "", "did you mean ssl.trustStore.location?"),
+        ("connectionMaxTokens=5", "", "did you mean connection_throttle_tokens?"),
+        ("dataLogDir=\"/nonexistent/l\"", "", "the quotes are part of the path"),
+        ("dataLogDir=/nonexistent/gr\u{f6}\u{df}e", "", "to use /nonexistent/gr\u{f6}\u{df}e"),
+        ("tickTme=5", "", "unknown option tickTme; did you mean tickTime?"),
+        ("datadir=/x", "", "did you mean dataDir?"),
+        ("snaCpount=5", "", "did you mean snapCount?"),
+        ("frobnicate=5", "", "zoo.cfg:3: unknown option frobnicate"),
         (
             "",
             "-Dzookeeper.snapcount=5",
-            "zookeeper.snapcount is not an option that ZooKeeper knows; is snapCount",
+            "unknown option zookeeper.snapcount; did you mean snapCount",
         ),
         ("", "-Dzookeeper.tickTime=5", "tickTime is read from zoo.cfg only"),
         ("", "-DtickTime=5", "tickTime has no effect"),
-        ("", "-DsnapCount=5", "its name is zookeeper.snapCount"),
-        ("", "-Dzookeeper.jute.maxbuffer=5", "its name is jute.maxbuffer"),
-        ("jute.maxbuffer=5", "", "give it as -Djute.maxbuffer"),
-        ("zookeeper.snapCount=5", "", "its name there is snapCount"),
+        ("", "-DsnapCount=5", "use -Dzookeeper.snapCount"),
+        ("", "-Dzookeeper.jute.maxbuffer=5", "use -Djute.maxbuffer"),
+        ("jute.maxbuffer=5", "", "pass it as -Djute.maxbuffer"),
+        ("zookeeper.snapCount=5", "", "use snapCount"),
         ("snapCount=1", "", "snapCount=1 is too small; raised to 2"),
         ("autopurge.snapRetainCount=1", "", "raised to 3"),
         ("maxCnxns=-1", "", "maxCnxns is negative"),
-        ("largeRequestThreshold=-7", "", "taken as -1"),
-        ("4lw.commands.whitelist=ruok,rouk", "", "no four-letter word rouk"),
-        ("digest.enabled=", "", "digest.enabled is empty, which Java takes for false"),
+        ("largeRequestThreshold=-7", "", "using -1"),
+        ("4lw.commands.whitelist=ruok,rouk", "", "unknown four-letter command rouk"),
+        ("digest.enabled=", "", "digest.enabled is empty; using false"),
         ("audit.impl.class=my.Logger", "", "audit.impl.class=my.Logger is not supported yet"),
-        ("IPAuthenticationProvider.usexforwardedfor=true", "", "That field is never trusted"),
+        ("IPAuthenticationProvider.usexforwardedfor=true", "", "The header is never trusted"),
         ("server.1=a:1:2", "", "runs standalone"),
-        ("clientPort=2182", "", "clientPort was set before on line 2"),
-        ("DigestAuthenticationProvider.superDigest=hunter2", "", "is not user:hash"),
+        ("clientPort=2182", "", "clientPort is already set on line 2"),
+        ("DigestAuthenticationProvider.superDigest=hunter2", "", "is not in the form user:hash"),
     ] {
         let found = warnings(lines, flags);
         assert!(
@@ -771,7 +770,7 @@ fn the_own_line_gives_the_client_port() {
     let error = load_whole(&format!("{text}clientPort=2181\n"), "").unwrap_err();
     assert!(error.message.contains("differ"), "{error}");
     let error = load_whole(&format!("{text}server.3=a:1:2\n"), "").unwrap_err();
-    assert!(error.message.contains("must stand in the dynamicConfigFile"), "{error}");
+    assert!(error.message.contains("must be in the dynamicConfigFile"), "{error}");
     sandbox.write("myid", " 3\n");
     let error = load_whole(&text, "").unwrap_err();
     assert!(error.message.contains("myid:1"), "{error}");
@@ -988,7 +987,12 @@ fn a_member_that_cannot_be_one_does_not_start() {
         ("1", "initLimit=0", 2, "initLimit is not set"),
         ("1", "syncLimit=-1", 2, "syncLimit is not set"),
         ("9", "syncLimit=0", 2, "syncLimit is not set"),
-        ("2", "clientPort=2181", 2, "differ from those of this server's server.N line"),
+        (
+            "2",
+            "clientPort=2181",
+            2,
+            "differ from the client address in this server's server.N line",
+        ),
         (
             "1",
             "quorum.auth.learnerRequireSasl=true",
@@ -1081,15 +1085,13 @@ fn a_secret_behind_a_misspelled_key_is_not_shown() {
     assert!(!text.contains("hunter2"), "{text}");
     assert!(
         text.contains(
-            "ssl.keyStore.password... is not an option that ZooKeeper knows; is = missing behind \
-             ssl.keyStore.password?"
+            "unknown option ssl.keyStore.password...; is = missing after ssl.keyStore.password?"
         ),
         "{text}"
     );
     assert!(
         text.contains(
-            "ssl.trustStore.pasword is not an option that ZooKeeper knows; is \
-             ssl.trustStore.password meant?"
+            "unknown option ssl.trustStore.pasword; did you mean ssl.trustStore.password?"
         ),
         "{text}"
     );
@@ -1101,14 +1103,14 @@ fn a_protection_under_a_wrong_name_ends_the_start() {
         (
             "quorum.auth.enableSASL=true",
             "",
-            "zoo.cfg:3: quorum.auth.enableSASL is not an option that ZooKeeper knows; is \
-             quorum.auth.enableSasl meant?",
+            "zoo.cfg:3: unknown option quorum.auth.enableSASL; did you mean \
+             quorum.auth.enableSasl?",
         ),
-        ("sessionRequireClientSaslAuth=TRUE", "", "is sessionRequireClientSASLAuth meant?"),
+        ("sessionRequireClientSaslAuth=TRUE", "", "did you mean sessionRequireClientSASLAuth?"),
         (
             "zookeeper.enforce.auth.enabled=true",
             "",
-            "has no effect in zoo.cfg; its name there is enforce.auth.enabled",
+            "has no effect in zoo.cfg; use enforce.auth.enabled",
         ),
         (
             "",
@@ -1120,7 +1122,7 @@ fn a_protection_under_a_wrong_name_ends_the_start() {
         let error = load(lines, flags).unwrap_err();
         assert!(error.exit_code == 2 && error.message.contains(part), "{lines} {flags}: {error}");
         assert!(
-            error.message.contains("; correct it, or remove it to start without this protection"),
+            error.message.contains("; fix it, or remove it to start without this security setting"),
             "{error}"
         );
         let (lines, flags) = (
@@ -1163,7 +1165,7 @@ fn one_port_cannot_be_plain_and_secured() {
     // Java fails when it binds the second one.
     assert!(
         error.exit_code == 1
-            && error.message.contains("secureClientPort=2181 is the port of clientPort, too"),
+            && error.message.contains("secureClientPort=2181 is the same as clientPort"),
         "{error}"
     );
     load(
@@ -1192,11 +1194,11 @@ fn directories_that_cannot_be_used_give_exit_code_3() {
     sandbox.write("b/version-2/snapshot.0", "");
     std::fs::create_dir_all(sandbox.path().join("c/version-2")).unwrap();
     for (lines, part) in [
-        (format!("dataDir={base}/file\n"), "cannot be made"),
+        (format!("dataDir={base}/file\n"), "cannot create"),
         (format!("dataDir={base}/none\ndatadir.autocreate=false\n"), "is missing"),
-        (format!("dataDir={base}/a\ndataLogDir={base}/c\n"), "holds transaction logs"),
-        (format!("dataDir={base}/c\ndataLogDir={base}/b\n"), "holds snapshots"),
-        ("dataDir=/proc/none\n".to_owned(), "cannot be made"),
+        (format!("dataDir={base}/a\ndataLogDir={base}/c\n"), "contains transaction logs"),
+        (format!("dataDir={base}/c\ndataLogDir={base}/b\n"), "contains snapshots"),
+        ("dataDir=/proc/none\n".to_owned(), "cannot create"),
     ] {
         // Only an attempt shows that /proc takes no directory of ours.
         assert!(

@@ -38,16 +38,26 @@ fn the_server_and_the_tools_choose_the_directory_that_is_in_use() {
         ("dataDir=@/old\ndataDir=@/d", &[], "d", "the last one wins"),
         ("dataDir=@/d=e", &[], "d=e", ""),
         ("dataDir=@/\\u76ee", &[], "目", ""),
-        ("dataDir=@/d # c", &[], "d # c", "a path with # in it"),
-        ("dataDir=@/d # 目录", &["d"], "d", "# 目录: a comment cannot stand behind a value; read"),
+        ("dataDir=@/d # c", &[], "d # c", "the text after it are part of the path"),
+        ("dataDir=@/d # 目录", &["d"], "d", "# 目录: inline comments are not supported; read"),
         // A script has made the longer one, and no server has run there.
         ("dataDir=@/d # c", &["d/version-2", "d # c/zookeeper_server.pid=1"], "d", "read as"),
         ("dataDir=@/d # c", &["d/myid=1", "d # c"], "d", "read as"),
         // ZooKeeper, or Oxkeeper 0.1.0 behind its script, has run in the longer one.
-        ("dataDir=@/d # c", &["d", "d # c/version-2"], "d # c", "a path with # in it"),
-        ("dataDir=@/d # c", &["d/version-2", "d # c/version-2"], "d # c", "/d also has the files"),
+        (
+            "dataDir=@/d # c",
+            &["d", "d # c/version-2"],
+            "d # c",
+            "the text after it are part of the path",
+        ),
+        (
+            "dataDir=@/d # c",
+            &["d/version-2", "d # c/version-2"],
+            "d # c",
+            "/d also contains server data",
+        ),
         ("dataDir=@/ä", &["ä"], "Ã¤", "/ä: the file is read as ISO-8859-1"),
-        ("dataDir=@/ä", &["ä/version-2", "Ã¤/version-2"], "Ã¤", "/Ã¤ is used, but"),
+        ("dataDir=@/ä", &["ä/version-2", "Ã¤/version-2"], "Ã¤", "/Ã¤, but"),
         ("dataDir=@/ä", &["ä/version-2"], "ä", "read as UTF-8"),
         ("dataDir=@/目 # 录", &["目/myid=1"], "目", "read as UTF-8"),
     ] {
@@ -102,7 +112,7 @@ fn messages_show_what_the_author_wrote() {
     let text = "dataDir=@/ä\ntickTime=两千\ninitLimit=5 # 注意\nserver.1=h:1:2 # 第一\n端口=1\n";
     let (_home, file) = installation(&[], text);
     let message = load(&file).unwrap_err().message;
-    for part in ["tickTime=两千 is wrong", "2 # 第一 is not a port", "端口 is not an option"]
+    for part in ["tickTime=两千 is invalid", "2 # 第一 is not a port", "unknown option 端口"]
     {
         assert!(message.contains(part), "{part}: {message}");
     }

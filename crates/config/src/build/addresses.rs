@@ -1,4 +1,5 @@
-//! The addresses and ports on which the server listens.
+//! Resolves the listen addresses, and checks that `clientPort`, `secureClientPort` and the server's
+//! own `server.N` line do not conflict.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
 
@@ -43,14 +44,14 @@ impl Loader {
         {
             let origin = self.origin(rows::CLIENT_PORT);
             self.problems.push(format!(
-                "{origin}: clientPort and clientPortAddress differ from those of this server's \
-                 server.N line"
+                "{origin}: clientPort and clientPortAddress differ from the client address in \
+                 this server's server.N line"
             ));
         }
         (Some(*own_port), own_address)
     }
 
-    /// Returns the address of the port for clients that takes TLS alone.
+    /// Returns the address of the TLS-only client port.
     pub(super) fn secure_client_address(&mut self) -> Option<SocketAddr> {
         let port = self.get(rows::SECURE_CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
         let origin = self.origin(rows::SECURE_CLIENT_PORT_ADDRESS);
@@ -70,8 +71,7 @@ impl Loader {
         Some(address)
     }
 
-    /// Refuses a port for clients that is to be plain and secured. In Java the second one cannot be
-    /// bound.
+    /// Rejects a `secureClientPort` equal to `clientPort`. Java fails to bind the second one.
     pub(super) fn compare_ports(
         &mut self,
         port: Option<u16>,
@@ -88,9 +88,9 @@ impl Loader {
         {
             let (origin, port) = (self.origin(rows::SECURE_CLIENT_PORT), secured.port());
             self.unexpected = Some(format!(
-                "{origin}: secureClientPort={port} is the port of clientPort, too: change one of \
-                 them, or let clientPort take both with client.portUnification=true and without \
-                 secureClientPort"
+                "{origin}: secureClientPort={port} is the same as clientPort: change one of them, \
+                 or replace secureClientPort with client.portUnification=true to accept TLS and \
+                 plaintext on one port"
             ));
         }
     }
@@ -111,7 +111,7 @@ impl Loader {
         };
         let chosen = found.iter().find(|address| address.is_ipv4()).or(found.first()).copied();
         if chosen.is_none() {
-            self.problems.push(format!("{origin}: {name}: the host {host} has no address"));
+            self.problems.push(format!("{origin}: {name}: cannot resolve host {host}"));
         }
         chosen.filter(|address| !address.ip().is_unspecified())
     }

@@ -1,4 +1,5 @@
-//! Which alternative name of a certificate is its identity.
+//! Validates `ssl.x509.clientCertId*`. These options take a client's x509 identity from a subject
+//! alternative name (SAN) of its certificate instead of the subject.
 
 use oxkeeper_java_text::pattern::Pattern;
 use oxkeeper_keystore::{AlternativeId, NameKind};
@@ -19,8 +20,7 @@ impl Loader {
         let kind = NameKind::of_number(number);
         if kind.is_none() {
             self.problems.push(format!(
-                "{}: {}={number}: names of this kind have no form as text; allowed: \
-                 1, 2, 4, 6, 7, 8",
+                "{}: {}={number}: this SAN type has no text form; allowed: 1, 2, 4, 6, 7, 8",
                 self.origin(rows::CERTIFICATE_ID_KIND),
                 rows::CERTIFICATE_ID_KIND.name
             ));

@@ -1,4 +1,5 @@
-//! The options that `oxkeeper.compatibleWith` overrides or contradicts.
+//! Applies `oxkeeper.compatibleWith`: disables the features that the given ZooKeeper version cannot
+//! read, and rejects options that conflict with it.
 
 use super::Loader;
 use crate::ZooKeeperVersion::{V3_5, V3_6, V3_9};
@@ -45,8 +46,8 @@ impl Loader {
         for (key, since) in [(rows::AUTO_RECONFIG, V3_5), (rows::MULTI_ADDRESS_ENABLED, V3_6)] {
             if version < since && self.get(key) {
                 self.problems.push(format!(
-                    "{}: {} needs ZooKeeper {since} or later, and contradicts {reason}: remove one \
-                     of them",
+                    "{}: {} needs ZooKeeper {since} or later and conflicts with {reason}: remove \
+                     one of them",
                     self.origin(key),
                     key.name
                 ));

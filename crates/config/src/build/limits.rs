@@ -1,4 +1,4 @@
-//! Timeouts, sizes and counts that need more than their row checks.
+//! Validates timeouts, sizes and counts that depend on other options or are raised to a minimum.
 
 use super::Loader;
 use crate::key::Key;
@@ -28,18 +28,18 @@ impl Loader {
         }
     }
 
-    /// Reports limits that Java cannot use, and warns of those that it takes for none.
+    /// Rejects limits that crash Java, and warns about values that it treats as unlimited.
     fn check_limits(&mut self) {
         if self.get(rows::SNAP_SIZE_LIMIT) == 0 {
             let origin = self.origin(rows::SNAP_SIZE_LIMIT);
             self.problems.push(format!(
-                "{origin}: snapSizeLimitInKb=0 is wrong (it stops Java with a division by zero); \
-                 allowed: a positive number, or a negative one for no limit"
+                "{origin}: snapSizeLimitInKb=0 is invalid (ZooKeeper fails with a division by \
+                 zero); allowed: a positive number, or a negative one for no limit"
             ));
         }
         if self.get(rows::MAX_CNXNS) < 0 {
             self.warn(format!(
-                "{}: maxCnxns is negative; taken as 0, no limit",
+                "{}: maxCnxns is negative; using 0 (no limit)",
                 self.origin(rows::MAX_CNXNS)
             ));
         }
@@ -47,7 +47,7 @@ impl Loader {
         if threshold == 0 || threshold < -1 {
             let origin = self.origin(rows::LARGE_REQUEST_THRESHOLD);
             self.warn(format!(
-                "{origin}: largeRequestThreshold={threshold} is not positive; taken as -1, off"
+                "{origin}: largeRequestThreshold={threshold} is not positive; using -1 (disabled)"
             ));
         }
     }

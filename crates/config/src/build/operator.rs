@@ -1,4 +1,5 @@
-//! The AdminServer, metrics, logs and four-letter words.
+//! Validates the options of the AdminServer, the metrics provider, logging and the four-letter
+//! command whitelist.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,8 @@ impl Loader {
         {
             let origin = self.origin(rows::ADMIN_COMMAND_URL);
             self.problems.push(format!(
-                "{origin}: admin.commandURL={written} is wrong; allowed: a path such as /commands"
+                "{origin}: admin.commandURL={written} is invalid; allowed: a path such as \
+                 /commands"
             ));
         }
         config.address = self.host(rows::ADMIN_ADDRESS);
@@ -53,7 +55,7 @@ impl Loader {
             _ => {
                 let origin = self.origin(rows::METRICS_PROVIDER);
                 self.problems.push(format!(
-                    "{origin}: there is no metricsProvider.className={class}; allowed: \
+                    "{origin}: unsupported metricsProvider.className={class}; allowed: \
                      DefaultMetricsProvider and NullMetricsProvider of \
                      org.apache.zookeeper.metrics.impl, \
                      org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
@@ -96,8 +98,8 @@ impl Loader {
         bytes.unwrap_or_else(|| {
             let origin = self.origin(key);
             self.problems.push(format!(
-                "{origin}: {name}={text} is wrong; allowed: a number of bytes, or with KB, MB or \
-                 GB"
+                "{origin}: {name}={text} is invalid; allowed: a number of bytes, optionally with \
+                 KB, MB or GB"
             ));
             1
         })
@@ -110,7 +112,7 @@ impl Loader {
             listed.iter().filter(|word| *word != "*" && Command::find(word).is_none()).collect();
         for word in unknown {
             let (origin, name) = (self.origin(key), key.name);
-            self.warn(format!("{origin}: {name}: there is no four-letter word {word}"));
+            self.warn(format!("{origin}: {name}: unknown four-letter command {word}"));
         }
         Whitelist::new(Some(&listed.join(",")), self.get(rows::READ_ONLY_MODE_ENABLED))
     }

@@ -1,8 +1,9 @@
-//! What scripts and tools need of a zoo.cfg: the directories, and the port for clients.
+//! Reads the parts of zoo.cfg that scripts and tools need: the data directories and the client
+//! port.
 //!
-//! The file is read by the code that reads it for the server, so both find the same. But mistakes
-//! in other options do not matter here, and no host name is resolved: a server must be stopped,
-//! asked and backed up even while its configuration would not start another one.
+//! It shares the server's parser, so both see the same values. Errors in other options are ignored
+//! and hostnames are not resolved, because operators must be able to stop, query and back up a
+//! running server whose configuration has become invalid.
 
 use std::path::{Path, PathBuf};
 
@@ -23,13 +24,13 @@ pub struct Outline {
     pub my_id: Option<i64>,
     /// Whether the server is a member of an ensemble.
     pub is_member: bool,
-    /// Where the server takes clients: its plain port, or else the one for TLS.
+    /// The plaintext client port, or else the TLS one.
     pub client_port: Option<ClientPort>,
     /// The properties that the file sets.
     pub properties: EffectiveProperties,
 }
 
-/// A port for clients.
+/// A client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientPort {
@@ -41,7 +42,7 @@ pub struct ClientPort {
     pub source: PortSource,
 }
 
-/// Where a port for clients is set.
+/// Where a client port is set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PortSource {
     /// clientPort.
@@ -116,8 +117,8 @@ impl Loader {
         }
     }
 
-    /// Returns the port on a server's own line. As at a start, the copy of the members beside the
-    /// history counts if it is later than the files.
+    /// Returns the client port in the server's own `server.N` line. As at startup, the membership
+    /// stored in the data directory wins if it is newer.
     fn port_of_own_line(&mut self, data_dir: &Path, me: Sid) -> Option<ClientPort> {
         if self.get(rows::RECONFIG_ENABLED)
             && let Some(files) = self.read_members()

@@ -1,9 +1,9 @@
-//! Decides which place the value of a path names. The server and all tools decide here.
+//! Resolves ambiguous path values in zoo.cfg, for the server and all tools.
 //!
-//! Java takes the whole value for the path, with a comment behind it, and decodes it as ISO-8859-1.
-//! Its scripts read the same line as bytes, and people read it without the comment. So one line can
-//! have led to several directories, and a server that takes the wrong one starts with an empty
-//! tree. Java's reading counts unless the disk shows that another one is in use.
+//! Java treats a trailing `# comment` as part of the path and decodes the value as ISO-8859-1. Its
+//! shell scripts use the raw bytes, and operators expect the comment to be dropped. One line can
+//! therefore refer to several directories, and a server that picks the wrong one starts with an
+//! empty tree. Java's interpretation is used unless the disk shows that another one is in use.
 
 use std::path::Path;
 
@@ -25,37 +25,35 @@ impl Loader {
         let setting = format!("{origin}: {name}={}", decoded(text));
         let has_comment = before_comment(text).is_some();
         if has_comment && before_comment(path).is_none() {
-            self.warn(format!("{setting}: a comment cannot stand behind a value; read as {path}"));
+            self.warn(format!("{setting}: inline comments are not supported; read as {path}"));
         } else if has_comment {
             self.warn(format!(
-                "{setting}: a comment cannot stand behind a value; this is a path with # in it"
+                "{setting}: inline comments are not supported; the # and the text after it are \
+                 part of the path"
             ));
         }
         for other in others.iter().filter(|other| *other != path && is_in_use(other)) {
             self.warn(format!(
-                "{setting}: {path} is used, but {other} also has the files of a server. If those \
-                 are the right ones, stop the server and move the first directory aside"
+                "{setting}: using {path}, but {other} also contains server data. If that is the \
+                 correct data, stop the server and rename the first directory"
             ));
         }
         if path.starts_with(['"', '\'']) {
-            self.warn(format!("{setting}: the quotes are a part of the path; leave them out"));
+            self.warn(format!("{setting}: the quotes are part of the path; remove them"));
         }
         if path.starts_with('~') || path.contains('$') {
-            self.warn(format!(
-                "{setting}: no shell reads this value, so ~ and $ are a part of the path; write \
-                 it out"
-            ));
+            self.warn(format!("{setting}: ~ and $ are not expanded; use the full path"));
         }
         if let Some(meant) = as_utf8(path) {
             self.warn(format!(
-                "{setting}: the file is read as ISO-8859-1, as in Java, so the path that counts \
-                 is {path}; if {meant} is meant, write what is not ASCII as \\uXXXX"
+                "{setting}: the file is read as ISO-8859-1, as in Java, so the path is {path}; to \
+                 use {meant}, escape non-ASCII characters as \\uXXXX"
             ));
             self.verbatim.push(path.to_owned());
         } else if !text.starts_with(path) {
             self.warn(format!(
-                "{setting}: read as UTF-8, since that directory has the files of a server. Java \
-                 reads this file as ISO-8859-1: write what is not ASCII as \\uXXXX"
+                "{setting}: read as UTF-8, because that directory contains server data. Java \
+                 reads this file as ISO-8859-1: escape non-ASCII characters as \\uXXXX"
             ));
         }
         path.to_owned()
@@ -75,7 +73,7 @@ fn choose<'a>(whole: &'a str, head: Option<&'a str>, others: &'a [String]) -> &'
     in_use.or(existing).unwrap_or(whole)
 }
 
-/// Whether a server has run in a directory, or has been given its number there.
+/// Whether a directory contains server data or a `myid` file.
 fn is_in_use(directory: &str) -> bool {
     ["version-2", "myid"].iter().any(|name| Path::new(directory).join(name).exists())
 }

@@ -1,4 +1,5 @@
-//! Makes sure that no protection that was asked for is dropped silently.
+//! Detects security settings that are configured but have no effect, for example because a key is
+//! misspelled or misplaced. The most important ones prevent startup; the others cause a warning.
 
 use oxkeeper_java_text::properties;
 
@@ -9,8 +10,8 @@ use crate::wishes::Wish;
 use crate::{ServerConfig, rows};
 
 impl Loader {
-    /// Warns of a key without effect. `meant` is the option that it stands for, which
-    /// [`Self::judge_protections`] may miss.
+    /// Warns about a key that has no effect. If the intended option, `meant`, is a strict security
+    /// setting, the decision is deferred to [`Self::judge_protections`].
     pub(super) fn warn_in_vain(&mut self, meant: Option<&str>, text: &str, message: String) {
         let protects = |meant: &&str| {
             table::find(meant).is_some_and(|row| row.protects == Some(Protects::WhenTrueStrictly))
@@ -21,8 +22,8 @@ impl Loader {
         }
     }
 
-    /// Refuses keys without effect that were to turn on a protection, unless another key has turned
-    /// it on. Call it when all keys are read.
+    /// Rejects ineffective keys that were meant to enable a security setting, unless another key
+    /// enabled it. Call this after reading all keys.
     pub(super) fn judge_protections(&mut self) {
         for (option, message) in std::mem::take(&mut self.wanted_protections) {
             if self
@@ -33,14 +34,14 @@ impl Loader {
                 self.warn(message);
             } else {
                 self.problems.push(format!(
-                    "{message}; correct it, or remove it to start without this protection"
+                    "{message}; fix it, or remove it to start without this security setting"
                 ));
             }
         }
     }
 
-    /// Notes the protection that a setting asks for. `may_be_misspelled` is false for properties
-    /// that may be those of other programs.
+    /// Records a requested security setting. `may_be_misspelled` is false for properties that may
+    /// be those of other programs.
     pub(super) fn note_wish(
         &mut self,
         key: &str,
@@ -56,7 +57,7 @@ impl Loader {
             .extend(Wish::of(name, text, &place).or_else(|| Wish::of(meant()?, text, &place)));
     }
 
-    /// Returns the wishes that are not met, and warns of those that no other notice names.
+    /// Returns the security settings that are not enforced, and warns about those not yet reported.
     pub(super) fn dropped_wishes(&mut self, request: &Request, config: &ServerConfig) -> Vec<Wish> {
         let has_links = config.ensemble.as_ref().is_some_and(|ensemble| {
             ensemble.options.tls.dials || ensemble.options.tls.accepts_both
@@ -103,8 +104,7 @@ impl Loader {
         let (lost, own) =
             (request.lost_wishes(), self.wishes.iter().filter(|wish| !is_overridden(wish)));
         let mut dropped: Vec<Wish> = own.chain(&lost).filter(is_dropped).cloned().collect();
-        // The scripts of the packages pass the words of `JAVA_OPTS` on, and those are judged
-        // already.
+        // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
         let is_new = |wish: &&Wish| {
             !request
                 .definitions

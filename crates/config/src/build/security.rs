@@ -1,4 +1,5 @@
-//! TLS, SASL and the other ways in which clients authenticate.
+//! Validates the TLS, SASL and authentication provider options, including their dependencies on
+//! each other.
 
 use super::Loader;
 use crate::{
@@ -65,10 +66,9 @@ impl Loader {
                 Some("X509AuthenticationProvider") => providers.x509 = true,
                 Some("EnsembleAuthenticationProvider") => providers.ensemble = true,
                 _ => problems.push(format!(
-                    "{}: {name}={class} asks for protection that this version cannot give: Java \
-                     classes cannot be loaded. Use SASLAuthenticationProvider, \
-                     X509AuthenticationProvider or EnsembleAuthenticationProvider of \
-                     org.apache.zookeeper.server.auth",
+                    "{}: {name}={class} is an unsupported security setting: Java classes cannot \
+                     be loaded. Use SASLAuthenticationProvider, X509AuthenticationProvider or \
+                     EnsembleAuthenticationProvider of org.apache.zookeeper.server.auth",
                     self.origin_of(name)
                 )),
             }
@@ -142,13 +142,16 @@ impl Loader {
         let digest = self.get(rows::SUPER_DIGEST)?;
         if !digest.contains(':') {
             let (origin, name) = (self.origin(rows::SUPER_DIGEST), rows::SUPER_DIGEST.name);
-            self.warn(format!("{origin}: {name} is not user:hash, so nobody can be super"));
+            self.warn(format!(
+                "{origin}: {name} is not in the form user:hash, so superuser authentication \
+                 cannot succeed"
+            ));
         }
         Some(Secret(digest)).filter(|digest| !digest.0.is_empty())
     }
 
-    /// Warns if `snapshot` and `restore`, which keep ZooKeeper's guard, ask for less than the port
-    /// for clients does.
+    /// Warns if `snapshot` and `restore`, which use ZooKeeper's access check, require less
+    /// authentication than the client port.
     pub(super) fn compare_guards(&mut self, config: &ServerConfig) {
         let Some(admin) = &config.operator.admin else { return };
         let needs_login = config.security.enforced_schemes.is_some();
@@ -161,9 +164,9 @@ impl Loader {
         {
             if is_open && is_enabled {
                 self.warn(format!(
-                    "the AdminServer's command {name} goes around the login or certificate that \
-                     clients need: it takes any name and password unless / has an ACL. Set one, \
-                     or admin.{name}.enabled=false"
+                    "the AdminServer command {name} bypasses the authentication required of \
+                     clients: it accepts any user and password unless / has an ACL. Set an ACL on \
+                     /, or admin.{name}.enabled=false"
                 ));
             }
         }

@@ -1,5 +1,5 @@
-//! Collects the settings, as text, from `-D` words, zoo.cfg, the dynamic files and the command
-//! line.
+//! Collects raw settings from `-D` flags, zoo.cfg, the dynamic configuration files and positional
+//! arguments, with ZooKeeper's precedence. Warns about unknown and misplaced keys.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ impl Loader {
         );
     }
 
-    /// Adds `-D` words. The last of equal keys counts, and `zookeeper.x` counts before `x`.
+    /// Adds `-D` flags. The last value of a key wins, and `zookeeper.x` overrides `x`.
     pub(super) fn add_definitions(&mut self, request: &Request) {
         let mut last: BTreeMap<&str, (&str, &'static str)> = BTreeMap::new();
         for definition in &request.definitions {
@@ -62,9 +62,9 @@ impl Loader {
                             ),
                         );
                     }
-                    Place::BareProperty => self.warn(format!(
-                        "{place}: {key} has no effect: its name is {name}, as -D{name}"
-                    )),
+                    Place::BareProperty => {
+                        self.warn(format!("{place}: {key} has no effect: use -D{name}"))
+                    }
                 },
                 None if prefixed => self.warn_unknown(&place, key, name, text),
                 Some(row) if row.place == Place::BareProperty => {
@@ -79,7 +79,7 @@ impl Loader {
                     self.warn_in_vain(
                         Some(name),
                         text,
-                        format!("{place}: {key} has no effect: its name is zookeeper.{name}"),
+                        format!("{place}: {key} has no effect: use -Dzookeeper.{name}"),
                     );
                 }
                 Some(row) if row.place == Place::File && !row.name.ends_with('*') => {
@@ -114,20 +114,15 @@ impl Loader {
         if readable != key {
             let option = table::find(readable.strip_prefix("zookeeper.").unwrap_or(readable));
             let remedy = option.map_or_else(String::new, |option| {
-                format!("; is = missing behind {}?", option.name)
+                format!("; is = missing after {}?", option.name)
             });
-            self.warn(format!(
-                "{place}: {readable}... is not an option that ZooKeeper knows{remedy}"
-            ));
+            self.warn(format!("{place}: unknown option {readable}...{remedy}"));
             return;
         }
         let nearest = table::nearest(name);
-        let question = nearest.map_or_else(String::new, |nearest| format!("; is {nearest} meant?"));
-        self.warn_in_vain(
-            nearest,
-            text,
-            format!("{place}: {key} is not an option that ZooKeeper knows{question}"),
-        );
+        let question =
+            nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
+        self.warn_in_vain(nearest, text, format!("{place}: unknown option {key}{question}"));
     }
 
     /// Reads a zoo.cfg, unless its content is known. Returns its text with masked secrets.
@@ -138,7 +133,7 @@ impl Loader {
     ) -> Result<String, ConfigError> {
         if path.is_relative() && !path.starts_with(".") {
             self.info(format!(
-                "{} is a relative path; ./ in front says that it is meant",
+                "{} is a relative path; prefix it with ./ if that is intended",
                 path.display()
             ));
         }
@@ -152,7 +147,7 @@ impl Loader {
             {
                 let key = shown_key(key, text);
                 self.warn(format!(
-                    "{}:{}: {key} was set before on line {line}; the last one wins",
+                    "{}:{}: {key} is already set on line {line}; the last one wins",
                     path.display(),
                     entry.line
                 ));
@@ -187,7 +182,7 @@ impl Loader {
         if table::find(key).is_some() || is_quorum_key(key) {
             self.warn(format!(
                 "{}:{}: this line does not set {key}: the file begins with a byte order mark, \
-                 which counts as a part of the first key; save the file as UTF-8 without one",
+                 which is read as part of the first key; save the file as UTF-8 without one",
                 path.display(),
                 first.line
             ));
@@ -198,7 +193,7 @@ impl Loader {
         self.note_wish(key, text, &origin, true);
         if is_quorum_key(key) {
             if has_dynamic_file {
-                self.problems.push(format!("{origin}: {key} must stand in the dynamicConfigFile"));
+                self.problems.push(format!("{origin}: {key} must be in the dynamicConfigFile"));
             } else {
                 self.quorum_lines.insert(key.to_owned(), (text.to_owned(), origin));
             }
@@ -216,7 +211,7 @@ impl Loader {
                 if let Some(earlier) = self.settings.get(key).filter(|earlier| earlier.text != text)
                 {
                     let message =
-                        format!("{origin}: {key} overrides the one of {}", earlier.origin);
+                        format!("{origin}: {key} overrides the value from {}", earlier.origin);
                     self.info(message);
                 }
                 self.raw.insert(property.clone(), text.to_owned());
@@ -231,15 +226,13 @@ impl Loader {
                     key.strip_prefix("zookeeper.").filter(|name| table::find(name).is_some());
                 if bare_or_unknown.is_some() {
                     self.warn(format!(
-                        "{origin}: {key} has no effect in zoo.cfg; give it as -D{key}=..."
+                        "{origin}: {key} has no effect in zoo.cfg; pass it as -D{key}=..."
                     ));
                 } else if let Some(name) = short {
                     self.warn_in_vain(
                         Some(name),
                         text,
-                        format!(
-                            "{origin}: {key} has no effect in zoo.cfg; its name there is {name}"
-                        ),
+                        format!("{origin}: {key} has no effect in zoo.cfg; use {name}"),
                     );
                 } else if !key.starts_with(properties::BYTE_ORDER_MARK) {
                     self.warn_unknown(&origin, key, key, text);
@@ -254,10 +247,7 @@ impl Loader {
         let (_, entries) = read_properties(path, None)?;
         self.warn_of_mark(path, &entries);
         if entries.is_empty() {
-            self.warn(format!(
-                "{} is empty: this server would belong to no ensemble",
-                path.display()
-            ));
+            self.warn(format!("{} is empty: no ensemble members are configured", path.display()));
         }
         for entry in entries {
             let (key, text) = (trim(&entry.key), trim(&entry.value));
@@ -290,7 +280,7 @@ impl Loader {
                     Err(error) => self.problems.push(format!("{}: {error}", path.display())),
                 }
             }
-            Err(error) => self.warn(format!("{error}; going on without it")),
+            Err(error) => self.warn(format!("{error}; continuing without it")),
         }
     }
 
@@ -307,7 +297,7 @@ impl Loader {
         for ((name, kind), text) in options.into_iter().zip(words) {
             if kind.parse(text).is_none() {
                 return Err(args::usage(&format!(
-                    "{name}={text} is wrong; allowed: {}",
+                    "{name}={text} is invalid; allowed: {}",
                     kind.allowed()
                 )));
             }

@@ -1,4 +1,5 @@
-//! Parses the text of each setting by its row, and applies the setters.
+//! Parses each setting according to its definition in the option table, reports invalid and
+//! unsupported values, and stores the result in the configuration.
 
 use log::Level;
 
@@ -26,20 +27,20 @@ impl Loader {
                 // As InetAddress.getByName.
                 Kind::Host => {
                     self.warn(format!(
-                        "{origin}: {name} is empty, which Java takes for 127.0.0.1: nobody else \
-                         can connect"
+                        "{origin}: {name} is empty; using 127.0.0.1, as ZooKeeper does, so remote \
+                         hosts cannot connect"
                     ));
                     Some(Value::Text("127.0.0.1".to_owned()))
                 }
                 // As Boolean.getBoolean and Boolean.parseBoolean, where everything but "true" is
                 // false.
                 Kind::Bool => {
-                    self.warn(format!("{origin}: {name} is empty, which Java takes for false"));
+                    self.warn(format!("{origin}: {name} is empty; using false, as ZooKeeper does"));
                     Some(Value::Bool(false))
                 }
                 _ if read.is_some() => read,
                 _ => {
-                    self.warn(format!("{origin}: {name} is empty; its default stands"));
+                    self.warn(format!("{origin}: {name} is empty; using the default"));
                     None
                 }
             };
@@ -48,7 +49,7 @@ impl Loader {
         let head = value::before_comment(text).filter(|_| row.kind.tail_is_comment());
         if let Some(head) = head {
             self.warn(format!(
-                "{origin}: {name}={}: a comment cannot stand behind a value; read as {}",
+                "{origin}: {name}={}: inline comments are not supported; read as {}",
                 shown(name, text),
                 shown(name, head)
             ));
@@ -62,7 +63,7 @@ impl Loader {
             return read;
         }
         let (written, allowed) = (shown(name, text), row.kind.allowed());
-        // A server must not start without the protection that was asked for. A member with a
+        // A server must not start without a requested security setting. A member with a
         // jute.maxbuffer that is too small cannot read what the others write.
         let is_strict = matches!(row.status, Status::Protective(_))
             || row.protects == Some(Protects::WhenTrueStrictly)
@@ -70,20 +71,20 @@ impl Loader {
         if let Some(instead) = row.kind.instead(effective, row.default).filter(|_| !is_strict) {
             let counts = if instead.is_empty() { "the default" } else { instead };
             self.warn(format!(
-                "{origin}: {name}={written} is wrong, and {counts} counts, as in Java; allowed: \
-                 {allowed}"
+                "{origin}: {name}={written} is invalid; using {counts}, as ZooKeeper does; \
+                 allowed: {allowed}"
             ));
             return row.kind.parse(instead);
         }
         let unit = unit_hint(row);
         self.problems.push(format!(
-            "{origin}: {name}={written} is wrong; allowed: {allowed}{unit}{}",
+            "{origin}: {name}={written} is invalid; allowed: {allowed}{unit}{}",
             likely_cause(text)
         ));
         None
     }
 
-    /// Reports options for protection that does not exist yet, and warns of other unsupported ones.
+    /// Rejects unsupported security settings, and warns about other unsupported options.
     pub(super) fn judge_statuses(&mut self) {
         let no_admin = !self.get(rows::ADMIN_ENABLE_SERVER);
         let no_tls_clients =
@@ -101,14 +102,14 @@ impl Loader {
                     if no_tls_clients
                         && name.starts_with("ssl.")
                         && !name.starts_with("ssl.quorum.") => {}
-                // Without an AdminServer its protection does not matter.
+                // Without an AdminServer its security settings do not matter.
                 Status::Protective(why)
                     if asks_for_protection(name, value)
                         && !(no_admin && name.starts_with("admin.")) =>
                 {
                     self.problems.push(format!(
-                        "{origin}: {name}={text} asks for protection that this version cannot \
-                         give: {why} The server does not start without it"
+                        "{origin}: {name}={text} is an unsupported security setting: {why} \
+                         Refusing to start"
                     ));
                 }
                 Status::KnownNotYet(why)
@@ -148,13 +149,13 @@ impl Loader {
     }
 }
 
-/// Whether an option for protection has a value that asks for it.
+/// Whether this value enables a security setting.
 fn asks_for_protection(name: &str, value: &Value) -> bool {
     match value {
         Value::Bool(asked) => *asked,
         Value::List(words) => !words.is_empty(),
         Value::Text(text) => !text.is_empty() && text != "none",
-        // A timeout or a size gives no protection, and a port for TLS does.
+        // Among the numeric options, only the HTTPS port enables anything.
         Value::Int(port) => name == rows::METRICS_HTTPS_PORT.name && *port > 0,
         Value::Real(_) | Value::DurationMs(_) => false,
     }
@@ -164,11 +165,11 @@ fn asks_for_protection(name: &str, value: &Value) -> bool {
 pub(super) fn likely_cause(text: &str) -> &'static str {
     match () {
         () if text.starts_with(['"', '\'']) => {
-            "; leave the quotes out, they are a part of the value"
+            "; remove the quotes, which are read as part of the value"
         }
-        () if value::before_comment(text).is_some() => "; a comment cannot stand behind a value",
+        () if value::before_comment(text).is_some() => "; inline comments are not supported",
         () if !text.is_ascii() => {
-            "; there is a character that is not ASCII, perhaps a blank of another kind"
+            "; the value contains a non-ASCII character, such as a no-break space"
         }
         () => "",
     }

@@ -1,10 +1,10 @@
-//! Authentication and ACLs.
+//! Option definitions for authentication providers and ACL checks.
 
 use super::*;
 
 options! {
     title: "Authentication and ACLs",
-    introduction: "Who a client is and what it may do. [security.md](security.md) has examples.",
+    introduction: "See the [authentication guide](../operate/authentication.md) for examples.",
 
     /// With `yes`, ACLs are not checked. Dangerous.
     "skipACL" => {
@@ -22,7 +22,7 @@ options! {
     /// Adds an authentication scheme for ACLs: SASLAuthenticationProvider,
     /// X509AuthenticationProvider or EnsembleAuthenticationProvider of
     /// `org.apache.zookeeper.server.auth`. With any other class the server refuses to start. A TLS
-    /// port for clients adds `x509` automatically.
+    /// client port adds `x509` automatically.
     "authProvider.*" as AUTH_PROVIDERS: Option<String> => {
         place: FileOrProperty, kind: Class,
         status: Supported(ByKey),
@@ -58,13 +58,13 @@ options! {
         status: Supported(Set(|c, v| c.access.digest_algorithm = v.text().to_owned())),
     }
 
-    /// `super:<hash>`. A client that authenticates with this user and password may do everything.
+    /// The superuser's digest, as `super:<hash>`. The superuser bypasses ACLs.
     "DigestAuthenticationProvider.superDigest" as SUPER_DIGEST: Option<String> => {
         place: FileOrProperty, kind: Secret,
         status: Supported(ByKey),
     }
 
-    /// The subject of a certificate whose holder may do everything.
+    /// The certificate subject of the superuser.
     "X509AuthenticationProvider.superUser" => {
         place: FileOrProperty, kind: Text,
         status: Supported(Set(|c, v| c.security.x509_super_user = v.some_text())),
@@ -73,7 +73,7 @@ options! {
     /// The AdminServer takes the client's address from X-Forwarded-For.
     "IPAuthenticationProvider.usexforwardedfor" => {
         place: FileOrProperty, kind: Bool, default: "false",
-        status: KnownNotYet("That field is never trusted: whoever sends a request writes it."),
+        status: KnownNotYet("The header is never trusted, because clients can forge it."),
     }
 
     /// With EnsembleAuthenticationProvider, the names by which clients may ask for this ensemble.

@@ -1,4 +1,4 @@
-//! AdminServer and console.
+//! Option definitions for the AdminServer and the web console.
 
 use super::*;
 
@@ -58,7 +58,7 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().restore_enabled = v.bool())),
     }
 
-    /// The shortest time between snapshots requested through the AdminServer.
+    /// The minimum time between snapshots requested through the AdminServer.
     "admin.rateLimiterIntervalInMS" => {
         place: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",
         status: Supported(Set(|c, v| c.operator.admin().rate_limiter_interval = v.u64())),
@@ -67,7 +67,7 @@ options! {
     /// The HTTP version of the AdminServer's TLS port, 10 or 11.
     "admin.httpVersion" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "11",
-        status: Ignored("Each answer speaks HTTP/1.1, which clients of 1.0 understand."),
+        status: Ignored("Responses always use HTTP/1.1, which HTTP/1.0 clients understand."),
     }
 
     /// The host names by which the AdminServer may be addressed, besides IP addresses, `localhost`
@@ -90,9 +90,9 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().shed_connections_enabled = v.bool())),
     }
 
-    /// Lets a user with the permission ADMIN on `/` close any connection and end any session of the
-    /// ensemble through this member: with `oxkeeper cli disconnect` and `endsession`, over HTTP and
-    /// in the console. (Oxkeeper only.)
+    /// Lets users with ADMIN on `/` close any connection or session in the ensemble through this
+    /// server, with `oxkeeper cli disconnect` and `endsession`, HTTP or the console. (Oxkeeper
+    /// only.)
     "oxkeeper.endSession.enabled" => {
         place: FileOrProperty, kind: StrictBool, default: "false",
         status: Supported(Set(|c, v| c.operator.ends_sessions = v.bool())),
@@ -110,8 +110,8 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().console_enabled = v.bool())),
     }
 
-    /// Lets the console create, change and delete znodes, with the permissions of the user who logs
-    /// in there. (Oxkeeper only.)
+    /// Lets the console create, change and delete znodes, with the authenticated user's
+    /// permissions. (Oxkeeper only.)
     "oxkeeper.console.edit" => {
         place: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.operator.admin().console_edit = v.bool())),

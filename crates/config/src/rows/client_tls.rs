@@ -1,4 +1,4 @@
-//! TLS for clients.
+//! Option definitions for TLS on the client ports.
 
 use super::*;
 
@@ -74,8 +74,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// A file with revocation lists for the certificates of clients. It is read again when it
-    /// changes. (Oxkeeper only.)
+    /// A CRL file for client certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.revocationList.location" => {
         place: FileOrProperty, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
@@ -143,10 +142,10 @@ options! {
     /// Host name verification of clients may use reverse DNS.
     "ssl.allowReverseDnsLookup" => {
         place: FileOrProperty, kind: Bool,
-        status: Ignored("Reverse DNS proves no host name."),
+        status: Ignored("Reverse DNS is never trusted for hostname verification."),
     }
 
-    /// Checks client certificates against the revocation lists at the addresses that they name.
+    /// Checks client certificates against CRLs from their distribution points.
     "ssl.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
         status: Protective(NO_CRL),
@@ -161,21 +160,22 @@ options! {
     /// How long the client port waits to tell TLS from plaintext.
     "ssl.handshakeDetectionTimeoutMillis" => {
         place: FileOrProperty, kind: ANY_INT, default: "5000", unit: "ms",
-        status: Ignored("The first bytes of a client tell, whenever they come."),
+        status: Ignored("TLS is detected from the client's first bytes, without a separate \
+                         timeout."),
     }
 
     /// A Java class that supplies the TLS context of the client port.
     "ssl.context.supplier.class" => {
         place: FileOrProperty, kind: Class,
         status: Protective(
-            "Java classes cannot be loaded; remove the option, and name the stores with \
-             ssl.keyStore.location and ssl.trustStore.location.",
+            "Java classes cannot be loaded; remove the option, and set ssl.keyStore.location and \
+             ssl.trustStore.location.",
         ),
     }
 
     /// The TLS library.
     "ssl.sslProvider" => {
         place: FileOrProperty, kind: Text, default: "JDK",
-        status: Ignored("There is one library for TLS, which is part of the program."),
+        status: Ignored("The TLS library is built into the binary."),
     }
 }

@@ -1,4 +1,4 @@
-//! Client connections.
+//! Option definitions for client sockets, I/O threads and throttling.
 
 use super::*;
 
@@ -6,8 +6,8 @@ options! {
     title: "Client connections",
     introduction: "Sockets, threads and limits on the client ports.",
 
-    /// The length of the queue of connections that wait to be accepted. With -1, Java uses the
-    /// JDK's default of 50, and Oxkeeper uses a deep queue.
+    /// The TCP listen backlog. With -1, ZooKeeper uses the JDK's default of 50, and Oxkeeper a
+    /// larger one.
     "clientPortListenBacklog" => {
         place: File, kind: ANY_INT, default: "-1", unit: "connections",
         status: Supported(Set(|c, v| c.clients.client_port_listen_backlog = v.i32())),
@@ -31,17 +31,17 @@ options! {
         status: Supported(Set(|c, v| c.clients.sessionless_cnxn_timeout_ms = v.u32())),
     }
 
-    /// The number of threads that serve client connections. Defaults to one for each processor that
-    /// the CPU affinity and the cgroup quota allow, up to 8. (Oxkeeper only.)
+    /// The number of threads that serve client connections. Defaults to one per CPU allowed by
+    /// affinity and cgroup quota, up to 8. (Oxkeeper only.)
     "oxkeeper.reactors" => {
         place: FileOrProperty, kind: int(1, 64), unit: "threads",
         status: Supported(Set(|c, v| c.clients.reactors = Some(v.u32() as usize))),
     }
 
-    /// The budget for the memory that only unsent replies and events keep alive, for all
-    /// connections together. Above it long replies wait and stalled connections are closed; three
-    /// times the budget is a hard ceiling. Defaults to 64 MiB, or to an eighth of the container's
-    /// memory if that is less. (Oxkeeper only.)
+    /// The memory budget for unsent replies and watch events across all connections. Above it,
+    /// large replies are delayed and stalled connections are closed; the hard limit is three times
+    /// the budget. Defaults to the smaller of 64 MiB and an eighth of the container's memory.
+    /// (Oxkeeper only.)
     "oxkeeper.maxUnsentBytes" => {
         place: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
         status: Supported(Set(|c, v| {
@@ -56,15 +56,15 @@ options! {
         status: Supported(ByKey),
     }
 
-    /// Offers ClickHouse the extra operations of ClickHouse Keeper, with which it needs far fewer
-    /// requests. Other clients go on speaking ZooKeeper's protocol. Set it on all members: the
-    /// extra writes are offered only while the leader has it too. (Oxkeeper only.)
+    /// Enables ClickHouse Keeper's protocol extensions, which save ClickHouse many requests. Other
+    /// clients are unaffected. Set it on all servers: the write extensions also need it on the
+    /// leader. (Oxkeeper only.)
     "oxkeeper.clickhouse.enabled" => {
         place: FileOrProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.clients.clickhouse_enabled = v.bool())),
     }
 
-    /// Every port that would listen on all addresses listens on IPv4 addresses only.
+    /// Wildcard listeners bind to IPv4 only.
     "java.net.preferIPv4Stack" => {
         place: BareProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.ipv4_only = v.bool())),
@@ -89,7 +89,7 @@ options! {
     "request_throttle_stall_time" => {
         place: FileOrProperty, kind: COUNT, default: "100", unit: "ms",
         guide_title: "requestThrottleStallTime",
-        status: Ignored("A connection that is held back goes on as soon as there is room."),
+        status: Ignored("A throttled connection resumes as soon as there is capacity."),
     }
 
     /// The request throttler drops the requests of closed connections.
@@ -110,15 +110,14 @@ options! {
         place: FileOrProperty, kind: Bool, default: "false",
         guide_title: "requestStaleLatencyCheck",
         status: Ignored(
-            "A request is read when there is room for it and carried out: none waits here and \
-             grows old.",
+            "Requests are read only when they can be processed, so none goes stale in a queue.",
         ),
     }
 
     /// How long shutdown waits for requests in progress.
     "request_throttler.shutdownTimeout" => {
         place: FileOrProperty, kind: COUNT, default: "10000", unit: "ms",
-        status: Ignored("What is in work at the end is finished: it takes one sync."),
+        status: Ignored("Shutdown always completes requests in progress, which takes one fsync."),
     }
 
     /// A request that has waited longer in the throttler is answered with ThrottledOp; 0 disables
@@ -127,8 +126,8 @@ options! {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "0", unit: "ms",
         guide_title: "throttledOpWaitTime",
         status: Ignored(
-            "Requests that are held back lie unread in their socket: since when is not known, \
-             and all are carried out.",
+            "Throttled requests stay unread in the socket, so their wait is unknown; all are \
+             processed.",
         ),
     }
 

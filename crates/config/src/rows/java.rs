@@ -1,4 +1,5 @@
-//! Java internals.
+//! Definitions of options that only the Java implementation uses. They are accepted and ignored, so
+//! that existing configurations keep working.
 
 use super::*;
 
@@ -64,7 +65,7 @@ options! {
     /// The initial size of a buffer.
     "intBufferStartingSizeBytes" => {
         place: FileOrProperty, kind: java_int(32, i32::MAX as i64), default: "1024", unit: "bytes",
-        status: Ignored("Buffers here grow with the bytes that arrive."),
+        status: Ignored("Buffers grow on demand."),
     }
 
     /// Cache of encoded getData replies.
@@ -83,14 +84,14 @@ options! {
     "watchManagerName" => {
         place: FileOrProperty, kind: Class,
         status: Ignored(
-            "There is one kind of watch table, compact, and it knows persistent watches.",
+            "The built-in watch manager is compact and supports persistent watches.",
         ),
     }
 
     /// Cache of a watch set.
     "bitHashCacheSize" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "10",
-        status: Ignored("Watch sets here need no such cache."),
+        status: Ignored("The built-in watch manager needs no such cache."),
     }
 
     /// How many dead watchers may await removal.
@@ -121,7 +122,7 @@ options! {
     "serverCnxnFactory" => {
         place: FileOrProperty, kind: Class,
         default: "org.apache.zookeeper.server.NIOServerCnxnFactory",
-        status: Ignored("There is one network layer, which has TLS with either value."),
+        status: Ignored("The built-in network layer is always used, and supports TLS."),
     }
 
     /// Threads that wait for sockets.

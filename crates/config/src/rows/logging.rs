@@ -1,4 +1,4 @@
-//! Logging.
+//! Option definitions for the server log and the audit log.
 
 use super::*;
 
@@ -72,7 +72,7 @@ options! {
         status: Supported(ByKey),
     }
 
-    /// When a connection between a learner and the leader ends, its last packets are logged.
+    /// When a connection between a learner and the leader closes, its last packets are logged.
     "messageTracker.Enabled" as MESSAGE_TRACKER_ENABLED: bool => {
         place: FileOrProperty, kind: Bool, default: "false",
         status: EnsembleOnly(ByKey),
@@ -87,7 +87,7 @@ options! {
     /// The Java class that writes the audit log.
     "audit.impl.class" => {
         place: FileOrProperty, kind: Class, default: "org.apache.zookeeper.audit.Slf4jAuditLogger",
-        status: KnownNotYet("There is one audit log, that of Slf4jAuditLogger."),
+        status: KnownNotYet("The audit log always has the format of Slf4jAuditLogger."),
     }
 
     /// The logback configuration of the Java server.
@@ -117,7 +117,7 @@ options! {
     /// Level of the audit log.
     "auditlog.threshold" => {
         place: FileOrProperty, kind: Text, default: "INFO",
-        status: Ignored("All of it is written."),
+        status: Ignored("All audit events are logged."),
     }
 
     /// Directory of the trace log.

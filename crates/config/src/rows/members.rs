@@ -1,11 +1,11 @@
-//! Ensemble members.
+//! Option definitions for ensemble membership, observers and local sessions.
 
 use super::*;
 
 options! {
     title: "Ensemble members",
-    introduction: "Who belongs to the ensemble, in which role, and what each member serves. See \
-        also [operations.md](operations.md).",
+    introduction: "Membership and server roles. See also the [deployment \
+                   guide](../operate/deploy.md).",
 
     /// A file that holds the `server.N`, `group.N` and `weight.N` lines. A hexadecimal number after
     /// the last dot of its name is the version of the configuration.
@@ -71,7 +71,7 @@ options! {
     }
 
     /// A member that finds no leader for two seconds, or for one tick if that is longer, serves
-    /// reads. On a standalone server it only allows the four-letter word `isro`.
+    /// reads. On a standalone server it only allows the four-letter command `isro`.
     "readonlymode.enabled" as READ_ONLY_MODE_ENABLED: bool => {
         place: BareProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.read_only_mode_enabled = v.bool())),
@@ -102,8 +102,8 @@ options! {
     "observerMaster.sizeLimit" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "33554432", unit: "bytes",
         status: Ignored(
-            "Nothing is kept for observers that the transactions in memory (commitLogCount) and \
-             the log do not hold anyway.",
+            "Observers sync from the in-memory commit log (commitLogCount) and the transaction \
+             log, without a separate buffer.",
         ),
     }
 
@@ -113,7 +113,7 @@ options! {
         status: EnsembleOnly(Set(|m, v| m.observer_election_delay_ms = v.u64())),
     }
 
-    /// The longest wait before an observer reconnects. With observer masters, it waits once it has
+    /// The maximum wait before an observer reconnects. With observer masters, it waits once it has
     /// tried all of them.
     "observer.reconnectDelayMs" => {
         place: FileOrProperty, kind: LONG, default: "0", unit: "ms",

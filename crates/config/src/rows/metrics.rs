@@ -1,4 +1,4 @@
-//! Metrics.
+//! Option definitions for metrics providers and the Prometheus endpoint.
 
 use super::*;
 
@@ -88,8 +88,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// A file with revocation lists for the certificates of clients. It is read again when it
-    /// changes. (Oxkeeper only.)
+    /// A CRL file for client certificates, reloaded when it changes. (Oxkeeper only.)
     "metricsProvider.ssl.revocationList.location" => {
         place: File, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
@@ -143,7 +142,7 @@ options! {
         status: EnsembleOnly(Set(|m, v| m.timed_acks_one_of = v.int())),
     }
 
-    /// Tracks the busiest paths for the four-letter word `busy`, `oxkeeper cli top` and the
+    /// Tracks the busiest paths for the four-letter command `busy`, `oxkeeper cli top` and the
     /// console. (Oxkeeper only.)
     "oxkeeper.busyPaths.enabled" => {
         place: FileOrProperty, kind: Bool, default: "true",

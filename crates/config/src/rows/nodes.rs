@@ -1,4 +1,4 @@
-//! Znodes.
+//! Option definitions for TTL nodes, container nodes and quotas.
 
 use super::*;
 

@@ -1,11 +1,12 @@
-//! TLS and SASL between servers.
+//! Option definitions for TLS and SASL on the quorum and election ports.
 
 use super::*;
 
 options! {
     title: "TLS and SASL between servers",
-    introduction: "These protect the connections between members. [security.md](security.md) \
-        shows how to enable them in a rolling restart.",
+    introduction: "These secure the quorum and election ports. The [TLS](../operate/tls.md) and \
+                   [authentication](../operate/authentication.md) guides show how to enable them \
+                   with rolling restarts.",
 
     /// Uses TLS between servers, on the election, quorum and observer master ports. The
     /// certificates come from `ssl.quorum.keyStore.location` and `ssl.quorum.trustStore.location`.
@@ -76,8 +77,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// A file with revocation lists for the certificates of servers. It is read again when it
-    /// changes. (Oxkeeper only.)
+    /// A CRL file for server certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.quorum.revocationList.location" => {
         place: FileOrProperty, kind: Path, protects: WhenSet,
         status: Supported(ByTls),
@@ -181,13 +181,12 @@ options! {
     "ssl.quorum.allowReverseDnsLookup" => {
         place: FileOrProperty, kind: Bool,
         status: Ignored(
-            "Reverse DNS proves no host name: a certificate must name the host of the server \
-             line, or the address.",
+            "Reverse DNS is never trusted: a certificate must contain the host from the server.N \
+             line, or the IP address.",
         ),
     }
 
-    /// Checks the certificates of servers against the revocation lists at the addresses that they
-    /// name.
+    /// Checks server certificates against CRLs from their distribution points.
     "ssl.quorum.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
         status: Protective(NO_CRL),
@@ -203,7 +202,7 @@ options! {
     "ssl.quorum.context.supplier.class" => {
         place: FileOrProperty, kind: Class,
         status: Protective(
-            "Java classes cannot be loaded; remove the option, and name the stores with \
+            "Java classes cannot be loaded; remove the option, and set \
              ssl.quorum.keyStore.location and ssl.quorum.trustStore.location.",
         ),
     }

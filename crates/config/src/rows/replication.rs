@@ -1,4 +1,4 @@
-//! Elections and replication.
+//! Option definitions for leader election and learner sync.
 
 use super::*;
 
@@ -7,17 +7,16 @@ options! {
     introduction: "How members elect a leader and catch up with it. A learner is a follower or \
         an observer.",
 
-    /// How long the leader may be silent before the members elect another. Round-trip times between
-    /// members are added to it, and it grows temporarily after leader pauses.
-    /// With 0, `syncLimit` decides, as in ZooKeeper, and session leases
-    /// are disabled. (Oxkeeper only.)
+    /// The leader heartbeat timeout, after which an election starts. Round-trip times are added to
+    /// it, and it grows temporarily after leader pauses. With 0, `syncLimit` applies, as in
+    /// ZooKeeper, and session leases are disabled. (Oxkeeper only.)
     "oxkeeper.leaderSilenceMs" => {
         place: FileOrProperty, kind: ZeroOrInt { min: 300, max: i32::MAX as i64 }, default: "700",
         unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.leader_silence_ms = v.u64())),
     }
 
-    /// For how long after the last message from a leader clients stay connected. They can read
+    /// How long clients stay connected after the last message from the leader. They can read
     /// meanwhile, and their writes wait for the next leader. New clients wait equally long for a
     /// leader. The default and maximum is `tickTime` times `syncLimit`. With 0, a member without a
     /// leader disconnects all clients, as ZooKeeper does, except during a leadership transfer.
@@ -58,7 +57,7 @@ options! {
         status: EnsembleOnly(Set(|m, v| m.tcp_keep_alive = v.bool())),
     }
 
-    /// The shortest wait for votes in an election.
+    /// The minimum wait for votes in an election.
     "fastleader.minNotificationInterval" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "200", unit: "ms",
         status: EnsembleOnly(Set(|m, v| {
@@ -66,7 +65,7 @@ options! {
         })),
     }
 
-    /// The longest wait for votes in an election.
+    /// The maximum wait for votes in an election.
     "fastleader.maxNotificationInterval" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
         status: EnsembleOnly(Set(|m, v| {
@@ -76,7 +75,7 @@ options! {
 
     /// An elected leader that has waited longer than this for a quorum to connect gives up as soon
     /// as one of its voters starts a new election. With -1 it gives up when the remaining voters
-    /// are no quorum.
+    /// cannot form a quorum.
     "leader.maxTimeToWaitForEpoch" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "ms",
         guide_title: "maxTimeToWaitForEpoch",
@@ -94,7 +93,7 @@ options! {
         })),
     }
 
-    /// The longest pause between attempts to connect to the leader. The first pause is 10 ms.
+    /// The maximum pause between attempts to connect to the leader. The first pause is 10 ms.
     "leaderConnectDelayDuringRetryMs" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "ms",
         status: EnsembleOnly(Set(|m, v| m.leader_connect_delay_ms = v.positive().unwrap_or(0))),
@@ -123,16 +122,16 @@ options! {
         status: EnsembleOnly(Set(|m, v| m.force_snapshot_sync = v.bool())),
     }
 
-    /// How many learners may catch up from files at once. A further observer is turned away; a
-    /// follower never is.
+    /// The maximum number of concurrent learner syncs from files. Only observers are rejected above
+    /// it.
     "leader.maxConcurrentSnapSyncs" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "10", unit: "learners",
         guide_title: "maxConcurrentSnapSyncs",
         status: EnsembleOnly(Set(|m, v| m.max_concurrent_snap_syncs = v.positive().unwrap_or(1))),
     }
 
-    /// How many learners may catch up from memory at once. A further observer is turned away; a
-    /// follower never is.
+    /// The maximum number of concurrent learner syncs from memory. Only observers are rejected
+    /// above it.
     "leader.maxConcurrentDiffSyncs" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "100", unit: "learners",
         guide_title: "maxConcurrentDiffSyncs",

@@ -1,4 +1,4 @@
-//! SASL and Kerberos.
+//! Option definitions for SASL and Kerberos authentication.
 
 use super::*;
 
@@ -38,13 +38,13 @@ options! {
         status: Supported(Set(|c, v| c.security.sasl.super_password = v.secret())),
     }
 
-    /// A SASL identity that may do everything.
+    /// The SASL identity of the superuser.
     "superUser" as SUPER_USER: Option<String> => {
         place: FileOrProperty, kind: Text,
         status: Supported(ByKey),
     }
 
-    /// Further SASL identities that may do everything.
+    /// Additional SASL superusers.
     "superUser.*" as MORE_SUPER_USERS: Option<String> => {
         place: FileOrProperty, kind: Text,
         status: Supported(ByKey),
@@ -82,7 +82,7 @@ options! {
     }
 
     /// Rules that map Kerberos principals to short names. A principal that matches no rule is
-    /// refused, unless this option is empty. Such a user of DIGEST-MD5 keeps its name.
+    /// refused, unless this option is empty. An unmatched DIGEST-MD5 user keeps its name.
     "security.auth_to_local" => {
         place: FileOrProperty, kind: Text, default: "DEFAULT",
         status: Supported(Set(|c, v| v.text().clone_into(&mut c.security.sasl.rules))),
@@ -103,16 +103,16 @@ options! {
     /// Canonicalizes host names for Kerberos by a lookup.
     "kerberos.canonicalizeHostNames" => {
         place: FileOrProperty, kind: Bool, default: "false",
-        status: KnownNotYet("Host names count as they are configured."),
+        status: KnownNotYet("Hostnames are used exactly as configured."),
     }
 
-    /// The shortest time between Kerberos logins.
+    /// The minimum time between Kerberos logins.
     "kerberos.minReLoginTimeMs" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",
         status: Ignored(OWN_TICKETS),
     }
 
-    /// The program that renews Kerberos tickets.
+    /// The command that renews Kerberos tickets.
     "kinit" => {
         place: FileOrProperty, kind: Path, default: "/usr/bin/kinit",
         status: Ignored(OWN_TICKETS),

@@ -1,4 +1,4 @@
-//! Transaction logs and snapshots.
+//! Option definitions for transaction logs and snapshots.
 
 use super::*;
 
