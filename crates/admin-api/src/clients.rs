@@ -1,4 +1,5 @@
-//! What clients use.
+//! Response types for per-client resource usage: `/api/clients`, `/api/ensemble_clients` and
+//! `/api/session`.
 
 use crate::{MissingMember, OnMember, Session};
 use serde::{Deserialize, Serialize};

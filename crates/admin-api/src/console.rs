@@ -1,4 +1,4 @@
-//! The responses for the views of the console, other than those of clients and health.
+//! Response types for the web console's overview, charts, znode browser and change history.
 
 use crate::Session;
 use serde::{Deserialize, Serialize};

@@ -1,18 +1,18 @@
-//! The requests and responses of the admin API. `docs/admin-api.md` is its reference.
+//! The requests and responses of the admin API. `docs/reference/admin-api.md` is its reference.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`routes`] | the HTTP endpoints beside `/commands`, and their query parameters |
 //! | [`commands`] | ZooKeeper's commands below `/commands` |
 //! | [`health`] | `/api/health` and `hlth` |
-//! | [`clients`] | what clients use |
+//! | [`clients`] | resource usage per client |
 //! | [`on_call`] | `who`, `disconnect` and `endsession`, over HTTP and on the client port |
 //! | [`console`] | the other views of the console |
 //! | [`members`] | the messages between servers |
 //!
 //! Field names are stable, and ZooKeeper's layout shows the fields in the order of their
 //! declaration. Releases differ in the fields that they know, so readers ignore unknown fields and
-//! take defaults for missing ones. For the same reason a set of words that may grow is a `String`.
+//! take defaults for missing ones. For the same reason a set of values that may grow is a `String`.
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,8 @@
-//! The requests that a member sends to the others about their clients, and the responses.
+//! The admin RPC between servers. A server uses it to list or disconnect clients of the other
+//! servers on behalf of an operator.
 //!
-//! The sender has checked the caller's permissions. A member responds with `null` to a request that
-//! it does not know.
+//! The sender has already checked the operator's permissions. An unknown request is answered with
+//! `null`.
 
 use crate::Session;
 use crate::clients::{Usage, Watch};

@@ -1,5 +1,5 @@
-//! `who`, `disconnect` and `endsession`. The responses are the same over HTTP and on the client
-//! port.
+//! Request and response types for inspecting locks (`who`) and removing clients (`disconnect`,
+//! `endsession`). HTTP and the client port return the same responses.
 
 use crate::{MissingMember, OnMember, Session};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,4 @@
-//! Asks a server about itself without a session: with four-letter words, and with requests to its
-//! AdminServer.
+//! Queries a server without opening a session, through four-letter commands or its AdminServer.
 
 use crate::health::Health;
 use crate::srvr::Srvr;
@@ -22,8 +21,8 @@ fn host_and_port(server: &str) -> io::Result<(&str, u16)> {
     Ok((host.trim_matches(['[', ']']), port.parse().map_err(|_| invalid("invalid port value"))?))
 }
 
-/// Sends a four-letter word to `host:port`, and returns the answer. It goes over TLS if this
-/// process connects so.
+/// Sends a four-letter command to `host:port`, and returns the answer. Uses TLS if the process is
+/// configured for it.
 ///
 /// # Errors
 /// The server cannot be reached, or does not answer in time.
@@ -41,7 +40,7 @@ fn exchange(security: &Security, server: &str, request: &str) -> io::Result<Stri
     connection.read_answer()
 }
 
-/// Where AdminServers are, and how they are reached if they take TLS alone.
+/// The AdminServer port, and the TLS settings for servers that accept only HTTPS.
 #[derive(Clone, Debug)]
 pub struct AdminPort {
     /// Its number.
@@ -59,7 +58,7 @@ pub struct AdminServer {
 
 impl AdminServer {
     /// Finds the AdminServer of the server `host:port`. Several servers on one machine have one
-    /// each, so the port for clients in its configuration must be that of the server.
+    /// each, so the client port in its configuration must be that of the server.
     ///
     /// # Errors
     /// Nothing answers on its port, or the AdminServer of another server.
@@ -77,14 +76,12 @@ impl AdminServer {
         let ports: Vec<i32> =
             configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
         match ports[..] {
-            [] => {
-                Err(io::Error::other(format!("port {} is not that of an AdminServer", admin.port)))
-            }
+            [] => Err(io::Error::other(format!("port {} is not an AdminServer port", admin.port))),
             // Java's servers do not tell the port that takes TLS.
             [-1] if Security::of_process().has_tls() => Ok(found),
             _ if ports.iter().any(|port| port.to_string() == client_port) => Ok(found),
             [port, ..] => Err(io::Error::other(format!(
-                "port {} belongs to the server on port {port}",
+                "AdminServer port {} belongs to another server, with client port {port}",
                 admin.port
             ))),
         }
@@ -104,7 +101,7 @@ impl AdminServer {
     /// There is no answer in JSON.
     pub fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         serde_json::from_str(&self.get(path)?)
-            .map_err(|_| io::Error::other(format!("{} does not answer in JSON", self.address)))
+            .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
     }
 
     /// Returns the body of an answer with any status.
@@ -120,13 +117,12 @@ impl AdminServer {
         )?;
         let (_, body) = answer
             .split_once("\r\n\r\n")
-            .ok_or_else(|| io::Error::other(format!("{} does not speak HTTP", self.address)))?;
+            .ok_or_else(|| io::Error::other(format!("{} is not an HTTP server", self.address)))?;
         Ok(body.to_owned())
     }
 }
 
-/// Returns what an Oxkeeper server says about its health. Other servers do not know the word, and
-/// close the connection.
+/// Sends `hlth`. ZooKeeper does not know the command and closes the connection.
 pub fn health(server: &str) -> Option<Health> {
     Health::read(&word(server, "hlth").ok()?)
 }
@@ -145,7 +141,7 @@ pub fn why_no_session(server: &str) -> String {
         }
         Err(error) => {
             return format!(
-                "{server} accepts connections, but opens no session ({})",
+                "{server} accepts connections, but no session could be established ({})",
                 system_text(&error)
             );
         }
@@ -154,8 +150,8 @@ pub fn why_no_session(server: &str) -> String {
     if !is_serving && !Srvr(&answer).is_not_serving() && !answer.contains("is not executed because")
     {
         return format!(
-            "{server} does not speak ZooKeeper: is this the port for clients? (secureClientPort \
-             needs -Dzookeeper.client.secure=true)"
+            "{server} does not speak ZooKeeper: is this the client port? (secureClientPort needs \
+             -Dzookeeper.client.secure=true)"
         );
     }
     match health(server) {
@@ -167,11 +163,11 @@ pub fn why_no_session(server: &str) -> String {
             format!("{server} is up, but {}{remedy}", health.summary)
         }
         _ if is_serving => {
-            format!("{server} is up, but opens no session now: its log has the reason")
+            format!("{server} is up, but did not accept the session: see its log for the reason")
         }
         _ => format!(
-            "{server} is up, has no leader: less than half of its ensemble can be reached, or an \
-             election is under way"
+            "{server} is up, but has no leader: it cannot reach a quorum, or an election is in \
+             progress"
         ),
     }
 }
@@ -214,12 +210,12 @@ mod tests {
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         let mode = "Zookeeper version: 3.9.6\nMode: standalone\n";
         for (srvr, health, cause) in [
-            (not_serving, "", "is up, has no leader"),
+            (not_serving, "", "is up, but has no leader"),
             (not_serving, no_quorum, "is up, but not serving: no quorum; start them"),
             ("HTTP/1.1 400 Bad Request\r\n\r\n", "", "does not speak ZooKeeper"),
             ("", "", "does not speak ZooKeeper"),
             (mode, full, "is up, but the disk is full: reads only"),
-            (mode, r#"{"verdict":"well"}"#, "opens no session now"),
+            (mode, r#"{"verdict":"well"}"#, "did not accept the session"),
         ] {
             let server = serve(move |word| if word == "hlth" { health } else { srvr }.to_owned());
             let why = why_no_session(&server);
@@ -262,7 +258,12 @@ mod tests {
         assert!(AdminServer::of("127.0.0.1:2181", &at(admin)).is_ok());
         let other =
             AdminServer::of("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
-        assert_eq!(other, Some(format!("port {admin} belongs to the server on port 2181")));
+        assert_eq!(
+            other,
+            Some(format!(
+                "AdminServer port {admin} belongs to another server, with client port 2181"
+            ))
+        );
         assert!(
             AdminServer::of("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned())))).is_err()
         );

@@ -17,7 +17,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 
-/// The output of the program.
+/// Standard output and standard error.
 pub struct Console {
     streams: Mutex<Streams>,
     /// Whether to print events.
@@ -176,9 +176,8 @@ pub fn event_value(event: &Event) -> Value {
     json!({"event": text::event_type(event.kind), "state": text::event_state(event.state), "path": path, "zxid": zxid})
 }
 
-/// Ends the process if the output cannot be written. The exit code is 0 if its reader has finished
-/// (`oxkeeper cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full
-/// disk.
+/// Exits if the output cannot be written. The exit code is 0 if its reader has finished (`oxkeeper
+/// cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full disk.
 fn ok_or_end(written: std::io::Result<()>) {
     match written {
         Ok(()) => {}

@@ -57,8 +57,8 @@ impl Failure {
             && bytes >= LARGE_BYTES
         {
             *message += &format!(
-                ". This znode has {bytes} bytes, and a server closes the connection at a request \
-                 that is longer than its jute.maxbuffer, by default 1048575"
+                ". This znode has {bytes} bytes; servers close the connection if a request \
+                 exceeds jute.maxbuffer (default 1048575)"
             );
         }
         self

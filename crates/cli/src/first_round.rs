@@ -1,9 +1,8 @@
-//! The first round of a session's attempts to connect, in which it tries each address once.
+//! Holds back requests until the client has connected, or has tried every server once.
 //!
-//! The client fails its waiting requests whenever one attempt fails, as ZooKeeper's clients do. A
-//! single command would thus fail at random while one server of its list is down. So requests wait
-//! here until the round is over. The reasons why attempts failed are reported only if none
-//! succeeded.
+//! Like ZooKeeper's clients, the driver fails pending requests after each failed connection
+//! attempt. Without this wait, a single command would fail at random whenever one listed server is
+//! down. Connection errors are reported only if all attempts fail.
 
 use crate::ask;
 use crate::console::Console;
@@ -72,7 +71,7 @@ impl FirstRound {
             return;
         }
         progress.unreported.push(line.to_owned());
-        // Other lines concern certificates or the login, which no other server will mend.
+        // Other lines are TLS or authentication errors, which trying another server will not fix.
         if !line.starts_with("Socket ") && !line.starts_with("could not resolve ") {
             self.report(&mut progress);
         }

@@ -1,4 +1,5 @@
-//! What Oxkeeper servers say about their health, for people: the answer to the word `hlth`.
+//! Parses the response to the four-letter command `hlth`, and formats failed health checks for
+//! `status` and `top`.
 
 use oxkeeper_admin_api::health as api;
 use oxkeeper_base::duration;
@@ -34,7 +35,7 @@ pub struct Finding {
 }
 
 impl Health {
-    /// Reads the answer. `None`: the server does not know the word, or does not allow it.
+    /// Reads the answer. `None`: the server does not know the command, or does not allow it.
     #[must_use]
     pub fn read(answer: &str) -> Option<Self> {
         let told = api::Health::read(answer)?;

@@ -10,13 +10,13 @@ use oxkeeper_driver::{Properties, Security};
 pub const OPTIONS: &str = "Options, before the command:
 \t-server host:port[,host:port...][/chroot]  default localhost:2181
 \t-timeout ms                 session timeout, default 30000
-\t-r                          a read-only server will do
-\t-waitforconnection          end with an error if no session opens in time
-\t-client-configuration file  properties of the client
-\t-Dkey=value                 one such property
-\t--json                      print JSON in place of text
-\t--help                      this text
-Without a command: a shell. Its end is `quit`, `exit`, Ctrl-D, or the end of the input.";
+\t-r                          allow read-only servers
+\t-waitforconnection          fail if no session opens within the timeout
+\t-client-configuration file  client properties file
+\t-Dkey=value                 set a client property
+\t--json                      print JSON instead of text
+\t--help                      print this help
+Without a command, starts a shell. Leave it with `quit`, `exit`, Ctrl-D or end of input.";
 
 /// The parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]

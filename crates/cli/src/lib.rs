@@ -1,8 +1,9 @@
 //! The command line client. It has the commands, messages and exit codes of ZooKeeper's zkCli 3.9,
-//! and in addition JSON output, export and import of subtrees, a watch that stays, and a live view
+//! and in addition JSON output, export and import of subtrees, continuous watching, and a live view
 //! of the ensemble (`top`).
 //!
-//! Scripts parse the output, so it must equal Java's. docs/compatibility.md lists the differences.
+//! Scripts parse the output, so it must equal Java's. docs/reference/compatibility.md lists the
+//! differences.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
-//! The client's options and commands as data, from which the program makes its manual page and the
-//! completions of shells.
+//! Describes the CLI's options and commands as data, from which the man page and shell completions
+//! are generated.
 
 use crate::commands::{BUILT_IN, JAVA, OURS};
 use crate::invocation;

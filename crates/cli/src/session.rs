@@ -75,7 +75,7 @@ impl Session {
             })
             .on_log(move |level, line| log.note_log(level, line))
             .start()
-            .map_err(|error| Failure::refused(format!("no connection can be made: {error}")))?;
+            .map_err(|error| Failure::refused(format!("cannot connect: {error}")))?;
         let session =
             Self { zk, console: console.clone(), is_closed: AtomicBool::new(false), first_round };
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));

@@ -213,7 +213,7 @@ impl Rates {
 
 /// Returns the positions of the rows that are listed, in their order.
 fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
-    // Ties go by processor time, so that a measure which is 0 for all adds no further rows.
+    // Ties go by CPU time, so that a measure which is 0 for all adds no further rows.
     let order = |measure: Measure| {
         move |one: &usize, other: &usize| {
             let by = |at: usize| rows[*other].figures[at].total_cmp(&rows[*one].figures[at]);
@@ -288,7 +288,7 @@ mod tests {
     use oxkeeper_admin_api::routes::Query as _;
     use serde_json::{Value, json};
 
-    /// A client that has used 1 s of processor time and 1,000 of all else since time 0.
+    /// A client that has used 1 s of CPU time and 1,000 of all else since time 0.
     fn client(number: u16) -> Client {
         let session = ConnectionSession {
             id: SessionId(number.into()),

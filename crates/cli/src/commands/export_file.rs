@@ -21,19 +21,19 @@ const LONGEST_HEADER_BYTES: usize = 2 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// There is no member with this name and the right type.
-    #[error("no \"{0}\"")]
+    #[error("missing or invalid field \"{0}\"")]
     Missing(&'static str),
     #[error(transparent)]
     Path(PathError),
     #[error("\"dataBase64\": {0}")]
     Base64(DecodeError),
     /// The data are there twice, or are no text.
-    #[error("\"data\" and \"dataBase64\": one of them, as text")]
+    #[error("expected a string in either \"data\" or \"dataBase64\", not both")]
     Data,
-    #[error("an \"acl\" has entries with \"scheme\", \"id\" and \"perms\"")]
+    #[error("invalid \"acl\": expected entries with \"scheme\", \"id\" and \"perms\"")]
     Acl,
     /// The member with this name has no number of its range.
-    #[error("\"{0}\" of {1}")]
+    #[error("invalid \"{0}\": {1}")]
     Number(&'static str, Value),
 }
 
@@ -126,12 +126,12 @@ pub fn read_nodes(
     while let Some((line, value)) = objects.next(LONGEST_OBJECT_BYTES).map_err(unreadable)? {
         let wrong = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
         if is_whole {
-            return Err(wrong("something follows the end".to_owned()));
+            return Err(wrong("unexpected content after the end marker".to_owned()));
         } else if let Some(end) = value.get("end") {
             if *end != count {
                 return Err(wrong(format!(
-                    "{count} znodes have come, and there should be {end}. If lines were added or \
-                     removed on purpose, correct that number"
+                    "found {count} znodes, but the end marker says {end}. If you added or removed \
+                     lines, update that number"
                 )));
             }
             is_whole = true;
@@ -145,13 +145,13 @@ pub fn read_nodes(
     if is_whole {
         Ok(())
     } else {
-        Err(Failure::refused(format!("{name} was cut off after {count} znodes: export it again")))
+        Err(Failure::refused(format!("{name} is truncated after {count} znodes: export it again")))
     }
 }
 
 fn no_export() -> String {
     format!(
-        "no export of version {FORMAT_VERSION}: it would begin with \
+        "not a version {FORMAT_VERSION} export: expected the header \
          {{\"format\":\"{FORMAT}\",...}}"
     )
 }
@@ -194,20 +194,20 @@ mod tests {
             }
         );
         for (line, reason) in [
-            ("{}".to_owned(), "no \"path\""),
+            ("{}".to_owned(), "missing or invalid field \"path\""),
             (format!(r#"{{"path":"a",{acl}}}"#), "Path must start with / character"),
-            (format!(r#"{{"path":"","data":"a","dataBase64":"",{acl}}}"#), "one of them"),
+            (format!(r#"{{"path":"","data":"a","dataBase64":"",{acl}}}"#), "not both"),
             (format!(r#"{{"path":"","dataBase64":"?",{acl}}}"#), "\"dataBase64\": "),
-            (r#"{"path":"","data":"a"}"#.to_owned(), "no \"acl\""),
-            (r#"{"path":"","data":"a","acl":[]}"#.to_owned(), "an \"acl\" has entries"),
+            (r#"{"path":"","data":"a"}"#.to_owned(), "missing or invalid field \"acl\""),
+            (r#"{"path":"","data":"a","acl":[]}"#.to_owned(), "invalid \"acl\": expected entries"),
             (
                 r#"{"path":"","data":"a","acl":[{"scheme":"world","id":"anyone","perms":"z"}]}"#
                     .to_owned(),
-                "an \"acl\" has entries",
+                "invalid \"acl\": expected entries",
             ),
-            (format!(r#"{{"path":"","ttlMs":0,{acl}}}"#), "\"ttlMs\" of 0"),
-            (format!(r#"{{"path":"","ttlMs":"1",{acl}}}"#), "\"ttlMs\" of \"1\""),
-            (format!(r#"{{"path":"","nextSequence":-1,{acl}}}"#), "\"nextSequence\" of -1"),
+            (format!(r#"{{"path":"","ttlMs":0,{acl}}}"#), "invalid \"ttlMs\": 0"),
+            (format!(r#"{{"path":"","ttlMs":"1",{acl}}}"#), "invalid \"ttlMs\": \"1\""),
+            (format!(r#"{{"path":"","nextSequence":-1,{acl}}}"#), "invalid \"nextSequence\": -1"),
         ] {
             let error = parse(&line).expect_err(&line).to_string();
             assert!(error.contains(reason), "{line}: {error}");
@@ -313,7 +313,7 @@ mod tests {
             assert!(read(&text.as_bytes()[..cut]).is_err(), "seed {seed}, cut at {cut}");
             assert!(
                 read(text.repeat(2).as_bytes())
-                    .is_err_and(|error| error.contains("follows the end")),
+                    .is_err_and(|error| error.contains("after the end marker")),
                 "seed {seed}"
             );
         }
@@ -337,21 +337,21 @@ mod tests {
     fn what_is_wrong_with_a_file_is_told_with_its_line() {
         let head = header("/");
         for (text, reason) in [
-            (String::new(), "f, line 1: no export"),
-            ("hello\n".to_owned(), "f, line 1: no JSON"),
-            (format!("{head}\n\n{{\"path\":1}}\n"), "f, line 3: no \"path\""),
+            (String::new(), "f, line 1: not a version 1 export"),
+            ("hello\n".to_owned(), "f, line 1: expected a JSON object"),
+            (format!("{head}\n\n{{\"path\":1}}\n"), "f, line 3: missing or invalid field \"path\""),
             (
                 format!("{head}\n{{\"end\":3}}\n"),
-                "f, line 2: 0 znodes have come, and there should be 3. If lines",
+                "f, line 2: found 0 znodes, but the end marker says 3. If you",
             ),
-            (format!("{head}\n{{\"path\":"), "f was cut off after 0 znodes"),
+            (format!("{head}\n{{\"path\":"), "f is truncated after 0 znodes"),
         ] {
             let error = read(text.as_bytes()).expect_err(&text);
             assert!(error.contains(reason), "{text}: {error}");
         }
         assert!(
             read(&[head.as_bytes(), b"\n{\"path\":\"\xe4\"}"].concat())
-                .is_err_and(|error| error.contains("line 2: no UTF-8"))
+                .is_err_and(|error| error.contains("line 2: invalid UTF-8"))
         );
     }
 }

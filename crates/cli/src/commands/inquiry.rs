@@ -1,5 +1,5 @@
-//! Sends [inquiries](oxkeeper_proto::inquiry) to the session's server, and formats what all their
-//! answers have in common.
+//! Sends Oxkeeper's [admin requests](oxkeeper_proto::inquiry) over the client session, for `who`,
+//! `disconnect` and `endsession`. Also has the table formatting that these commands share.
 
 use super::Context;
 use crate::failure::Failure;
@@ -30,16 +30,14 @@ pub(super) fn send<T: DeserializeOwned>(
         Err(_) => serde_json::from_slice(text).map(Ok),
     };
     match context.session.call_unchecked("", |zk| zk.call(&operation)) {
-        Ok(reply) => {
-            reply.strip_prefix(MARK).map(read).transpose().map_err(|error| {
-                Failure::refused(format!("The server's answer is no JSON: {error}"))
-            })
-        }
+        Ok(reply) => reply.strip_prefix(MARK).map(read).transpose().map_err(|error| {
+            Failure::refused(format!("Invalid JSON response from the server: {error}"))
+        }),
         // ZooKeeper before 3.7.
         Err(error) if error.is(ErrorCode::UNIMPLEMENTED) => Ok(None),
-        Err(error) if error.is(ErrorCode::THROTTLED_OP) => {
-            Err(Failure::refused("The server has too many such questions: try again in a moment."))
-        }
+        Err(error) if error.is(ErrorCode::THROTTLED_OP) => Err(Failure::refused(
+            "The server has too many pending admin requests: try again shortly.",
+        )),
         Err(error) => Err(error.into()),
     }
 }
@@ -80,7 +78,7 @@ pub(super) fn span(ms: Option<u64>) -> String {
     optional(ms.map(duration::compact))
 }
 
-/// Returns the lines of a table. Nothing is cut off, since paths and ids are there to be copied.
+/// Returns the lines of a table. Nothing is truncated, since paths and ids are there to be copied.
 pub(super) fn table<const N: usize>(
     titles: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
@@ -102,6 +100,6 @@ pub(super) fn table<const N: usize>(
 pub(super) fn missing_members(missing: &[MissingMember]) -> impl Iterator<Item = String> {
     missing.iter().map(|missing| {
         let (member, cause) = (missing.member, cell(&missing.cause));
-        format!("Member {member} does not answer, so its clients are unknown: {cause}.")
+        format!("Server {member} is not responding, so its clients are not listed: {cause}.")
     })
 }

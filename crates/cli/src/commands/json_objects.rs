@@ -28,14 +28,14 @@ pub enum ReadError {
 /// What is wrong with an object.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    #[error("no JSON object: is this a file that `export` wrote?")]
+    #[error("expected a JSON object: was this file written by `export`?")]
     NoObject,
-    #[error("no UTF-8: save the file in that encoding")]
+    #[error("invalid UTF-8: save the file as UTF-8")]
     NoUtf8,
-    #[error("no JSON: {0}")]
+    #[error("invalid JSON: {0}")]
     NoJson(serde_json::Error),
     #[error(
-        "too long: is this a file that `export` wrote? A znode may take {} MiB of it",
+        "JSON object too long (at most {} MiB per znode): was this file written by `export`?",
         LONGEST_OBJECT_BYTES >> 20
     )]
     TooLong,
@@ -67,7 +67,7 @@ impl<'a> Objects<'a> {
     }
 
     /// Returns the next object with the line on which it begins, or `None` at the end. An object
-    /// that is cut off at the end of the file is left out.
+    /// that is truncated at the end of the file is left out.
     pub fn next(&mut self, longest_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
         while let Some(byte) = self.byte()? {
             match byte {
@@ -176,7 +176,10 @@ impl<R: Read> Read for Utf16<R> {
                 units.extend(self.units(1)?);
             }
             let text = String::from_utf16(&units).map_err(|_| {
-                io::Error::new(io::ErrorKind::InvalidData, "it begins as UTF-16 and is none")
+                io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "invalid UTF-16 after a UTF-16 byte order mark",
+                )
             })?;
             self.decoded = text.into_bytes().into();
         }
@@ -201,16 +204,16 @@ mod tests {
     #[test]
     fn input_without_an_end_is_refused() {
         for (beginning, repeated, reason) in [
-            (&b""[..], "\0", "no JSON object"),
-            (b"", "[0],", "no JSON object"),
-            (b"Connecting to ", "x", "no JSON object"),
-            (b"\xff\xfe", "a\0", "no JSON object"),
-            (b"{", "\0", "no JSON: "),
-            (b"{\"data\":\"", "\0", "no JSON: "),
-            (b"{\"data\":\"", "a", "too long"),
-            (b"{\"data\":", " \n", "too long"),
-            (b"{\"acl\":[", "0,", "too long"),
-            (b"{\"path\":\"\"\n", "{\"path\":\"\"}\n", "no JSON: "),
+            (&b""[..], "\0", "expected a JSON object"),
+            (b"", "[0],", "expected a JSON object"),
+            (b"Connecting to ", "x", "expected a JSON object"),
+            (b"\xff\xfe", "a\0", "expected a JSON object"),
+            (b"{", "\0", "invalid JSON: "),
+            (b"{\"data\":\"", "\0", "invalid JSON: "),
+            (b"{\"data\":\"", "a", "JSON object too long"),
+            (b"{\"data\":", " \n", "JSON object too long"),
+            (b"{\"acl\":[", "0,", "JSON object too long"),
+            (b"{\"path\":\"\"\n", "{\"path\":\"\"}\n", "invalid JSON: "),
         ] {
             let source = beginning.chain(Endless(repeated.bytes().cycle()));
             match Objects::new(source).and_then(|mut objects| objects.next(2 << 20)) {

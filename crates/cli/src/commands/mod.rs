@@ -29,7 +29,7 @@ use serde_json::{Map, Value, json};
 pub struct Context<'a> {
     /// The session.
     pub session: &'a Session,
-    /// Output of the program.
+    /// Standard output and standard error.
     pub console: &'a Console,
     /// Time zone for dates.
     pub zone: &'a Zone,
@@ -259,12 +259,12 @@ const fn command(
 
 /// Names and arguments of the commands that the shell runs itself, and what they do.
 pub const BUILT_IN: &[(&str, &str, &str)] = &[
-    ("connect", "host:port", "Open a session with other servers"),
-    ("exit", "", "Close the session and end, as quit does"),
+    ("connect", "host:port", "Open a new session, optionally with other servers"),
+    ("exit", "", "Same as quit"),
     ("history", "", "Print the last commands with their numbers"),
-    ("printwatches", "on|off", "Print events of watches, or do not"),
-    ("quit", "", "Close the session and end"),
-    ("redo", "cmdno", "Run a command of the history again"),
+    ("printwatches", "on|off", "Turn printing of watch events on or off"),
+    ("quit", "", "Close the session and exit"),
+    ("redo", "cmdno", "Repeat a command from the history"),
 ];
 
 const LS: &[CliOption] =
@@ -275,7 +275,7 @@ const GET: &[CliOption] = &[
     flag("b", "Output data in base64 format"),
     flag("x", "Output data in hexdump format"),
 ];
-const VALUE: CliOption = flag("value", "Print the data alone and unchanged, for scripts and files");
+const VALUE: CliOption = flag("value", "Print only the raw data, for scripts and files");
 const MASKED: CliOption = flag("m", "Accept ACLs with masked hashes, which no password matches");
 const SET: &[CliOption] = &[
     flag("s", "Print znode stats additionally"),
@@ -319,7 +319,7 @@ const DELETE_QUOTA: &[CliOption] = &[
 pub const JAVA: &[Command] = &[
     command(
         "addWatch",
-        "Set a watch that stays after an event",
+        "Add a persistent watch",
         "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is \
          PERSISTENT_RECURSIVE",
         &[value("m", "")],
@@ -328,7 +328,7 @@ pub const JAVA: &[Command] = &[
     ),
     command(
         "addauth",
-        "Log this connection in",
+        "Authenticate this connection",
         "scheme auth",
         &[],
         Arity::Least(2),
@@ -361,7 +361,7 @@ pub const JAVA: &[Command] = &[
     ),
     command(
         "deleteall",
-        "Delete a znode and all below it",
+        "Delete a znode and its subtree",
         "path [-b batch size]",
         &[value("b", "batch size")],
         Arity::Least(2),
@@ -416,7 +416,7 @@ pub const JAVA: &[Command] = &[
     ),
     command(
         "listquota",
-        "Print the quota of a path and its use",
+        "Print the quota and usage of a path",
         "path",
         &[],
         Arity::Least(2),
@@ -480,7 +480,7 @@ pub const JAVA: &[Command] = &[
     ),
     command(
         "sync",
-        "Wait until the server has all writes committed before",
+        "Wait until the server has caught up with the leader",
         "path",
         &[],
         Arity::Least(2),
@@ -508,7 +508,7 @@ pub const JAVA: &[Command] = &[
 pub const OURS: &[Command] = &[
     command(
         "disconnect",
-        "Close the connections of a session or an address, on any member",
+        "Close the connections of a session or an address, on any server",
         "session|address[:port]",
         &[],
         Arity::Exactly(2),
@@ -518,9 +518,9 @@ pub const OURS: &[Command] = &[
         explains_options: true,
         ..command(
             "endsession",
-            "End another session, after its client has noticed the loss of its connection",
+            "Close another client's session, after giving the client time to notice the disconnect",
             "[-f] session",
-            &[flag("f", "End it at once, although the client may still rely on its locks")],
+            &[flag("f", "Close it immediately, even if the client still relies on its locks")],
             Arity::Exactly(2),
             stopping::end_session,
         )
@@ -531,7 +531,7 @@ pub const OURS: &[Command] = &[
             "export",
             "Write a subtree as JSON",
             "[-e] [-m] path [file]",
-            &[flag("e", "Include ephemeral znodes, which an import leaves out"), MASKED],
+            &[flag("e", "Include ephemeral znodes (import skips them)"), MASKED],
             Arity::Least(2),
             subtree::export,
         )
@@ -544,21 +544,21 @@ pub const OURS: &[Command] = &[
             flag("skip-existing", "Create only the missing znodes, and keep those that exist"),
             flag(
                 "skip-keeper",
-                "Leave out /keeper, whose znodes from ClickHouse Keeper make ClickHouse hang",
+                "Skip /keeper: znodes copied from ClickHouse Keeper make ClickHouse hang",
             ),
         ],
         ..command(
             "import",
-            "Create an exported subtree again",
+            "Import an exported subtree",
             "[-f] [-m] [-n] [-s] [--dry-run] [--keep-acls] [--skip-existing] [--skip-keeper] \
              file path",
             &[
-                flag("f", "Replace data and ACL of znodes that are there"),
+                flag("f", "Replace the data and ACLs of existing znodes"),
                 MASKED,
-                flag("n", "Open every znode to the world instead of restoring its ACL"),
+                flag("n", "Use the open ACL (world:anyone) instead of the exported ACLs"),
                 flag(
                     "s",
-                    "Carry on all sequence numbers, also those that are a million or more ahead",
+                    "Restore all sequence counters, even if that takes over a million increments",
                 ),
             ],
             Arity::Exactly(3),
@@ -569,9 +569,9 @@ pub const OURS: &[Command] = &[
         explains_options: true,
         ..command(
             "tree",
-            "Draw a subtree",
+            "Print a subtree",
             "[-d depth] [-s] path",
-            &[value("d", "Show so many levels"), flag("s", "Show length of data and version")],
+            &[value("d", "Maximum depth"), flag("s", "Show data length and version")],
             Arity::Exactly(2),
             subtree::tree,
         )
@@ -583,9 +583,9 @@ pub const OURS: &[Command] = &[
             "Print changes as they happen",
             "[-d] [-n count] [-o] path",
             &[
-                flag("d", "Print the data that is there after a change"),
-                value("n", "End after so many changes"),
-                flag("o", "This znode only, nothing below it"),
+                flag("d", "Print the data after each change"),
+                value("n", "Exit after this many changes"),
+                flag("o", "Watch only this znode, not its subtree"),
             ],
             Arity::Exactly(2),
             watch::watch,
@@ -660,7 +660,7 @@ pub fn help() -> String {
         ])
         .collect();
     format!(
-        "{}\n\nBeyond Apache ZooKeeper's zkCli:{}\n\n{}",
+        "{}\n\nOxkeeper extensions:{}\n\n{}",
         java_usage(),
         ours.concat(),
         crate::invocation::OPTIONS

@@ -1,4 +1,5 @@
-//! `disconnect` and `endsession`: stop another client, whichever member it is connected to.
+//! `disconnect` and `endsession`: close another client's connection or session, on any server of
+//! the ensemble.
 
 use super::inquiry::{self, client_cells, span, table};
 use super::{Arguments, Context};
@@ -14,8 +15,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn ask<T: DeserializeOwned>(context: &Context<'_>, question: &Inquiry) -> Result<T, Failure> {
-    let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which cannot do that. Ask a \
-                  member that runs Oxkeeper 0.2.0 or later.";
+    let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
+                  command. Connect to a server that runs Oxkeeper 0.2.0 or later.";
     inquiry::granted(inquiry::send(context, question)?.ok_or(Failure::refused(unable))?)
 }
 
@@ -41,14 +42,18 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
     let mut answer: Stopped = ask(context, &Inquiry::End { target: target.to_owned(), now })?;
     let mut lines = closed(&answer);
     let ending =
-        answer.ending.as_mut().ok_or(Failure::refused("The server's answer is incomplete."))?;
+        answer.ending.as_mut().ok_or(Failure::refused("Incomplete response from the server."))?;
     let (session, waits) = (ending.session.0, !ending.has_ended);
     if waits {
         let within = span(Some(ending.within_ms));
-        lines.push(format!("Waiting until the client has noticed, for up to {within}."));
+        lines.push(format!("Waiting up to {within} for the client to notice the disconnect."));
     }
     if waits && !ending.is_told_first {
-        lines.push("At a member that does not answer, the client gets no warning.".to_owned());
+        lines.push(
+            "If the client is connected to a server that is not responding, it is not notified \
+             first."
+                .to_owned(),
+        );
     }
     if !context.console.is_json {
         context.console.line(&lines.join("\n"));
@@ -59,18 +64,18 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
     while !ending.has_ended {
         if Instant::now() > deadline {
             return Err(Failure::refused(format!(
-                "Session {session} has not ended. The log of the member that took the order will \
-                 name the cause."
+                "Timed out waiting for session {session} to close. See the log of the server that \
+                 received the request."
             )));
         }
         std::thread::sleep(INTERVAL);
-        // The server goes on with the order while this client reconnects.
+        // The server continues to close the session while this client reconnects.
         match ask(context, &Inquiry::HasEnded { target: target.to_owned() }) {
             Ok(HasEnded { has_ended }) => ending.has_ended = has_ended,
             Err(failure) if !context.session.is_alive() => return Err(failure),
             Err(_) => {}
         }
     }
-    context.say(|| format!("Session {session} has ended."), || to_value(&answer));
+    context.say(|| format!("Session {session} is closed."), || to_value(&answer));
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
-//! An export is no snapshot: it may contain changes that clients make meanwhile. [`mod@export`]
-//! describes the file, [`mod@import`] creates its znodes, and [`keeper`] deals with the znodes of
-//! ClickHouse Keeper.
+//! An export is not atomic: it may include concurrent changes. [`mod@export`] describes the file,
+//! [`mod@import`] creates its znodes, and [`keeper`] deals with the znodes of ClickHouse Keeper.
 
 mod import;
 mod keeper;
@@ -78,7 +77,7 @@ fn owner_text(stat: &Stat) -> String {
         Kind::Persistent => String::new(),
         Kind::Container => ", container".to_owned(),
         Kind::Ttl(ttl_ms) => format!(", ttl {ttl_ms} ms"),
-        Kind::Ephemeral(session) => format!(", ephemeral of {session:#x}"),
+        Kind::Ephemeral(session) => format!(", ephemeral, owner {session:#x}"),
     }
 }
 
@@ -251,7 +250,7 @@ impl Exporter<'_> {
         if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
             return Err(Failure::refused(text::harmless(&format!(
                 "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
-                 the permission ADMIN, and an import of this ACL would lock that user out. Log in \
+                 ADMIN permission, and importing this ACL would lock that user out. Authenticate \
                  with `addauth` before `export`, or accept such ACLs with `export -m`"
             ))));
         }

@@ -122,7 +122,7 @@ impl Reporter<'_> {
             self.report(&event)?;
             if event.state.is_over() {
                 return Err(Failure::refused(format!(
-                    "The session is over: {}",
+                    "Session lost: {}",
                     text::event_state(event.state)
                 )));
             }

@@ -1,4 +1,5 @@
-//! `who`: the holder of a lock, those who wait for it, and those who watch it.
+//! `who`: shows a lock's holder, waiters and watchers. On servers without this extension it falls
+//! back to ordinary reads, which reveal the owning sessions but not their connections.
 
 use super::inquiry::{self, cell, client_cells, list, optional, span, table};
 use super::{Arguments, Context};
@@ -131,14 +132,14 @@ fn lines(answer: &Who) -> Vec<String> {
         [cell(&row.kind), session, address, identity, member, connected, name(&row.path)]
     };
     let mut lines = match ephemerals {
-        [] => vec![format!("Nobody holds {path}: neither it nor a child of it is ephemeral.")],
+        [] => vec![format!("Nobody holds {path}: neither it nor its children are ephemeral.")],
         _ => table(
             ["ROLE", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "AGE", "ZNODE"],
             ephemerals.iter().map(owner),
         ),
     };
     if let more @ 1.. = answer.ephemeral_count.saturating_sub(count_ephemerals(ephemerals)) {
-        lines.push(format!("Ephemerals behind these: {more}."));
+        lines.push(format!("Ephemeral znodes not listed: {more}."));
     }
     if !watchers.is_empty() {
         lines.push(String::new());
@@ -147,25 +148,27 @@ fn lines(answer: &Who) -> Vec<String> {
     }
     match answer.watch_count.map(|count| count.saturating_sub(watchers.len())) {
         None => lines.push(
-            "This server runs ZooKeeper or Oxkeeper 0.1.0, which tells neither addresses nor \
-             watchers. Ask a member that runs 0.2.0 or later, or look for the session in `cons`."
+            "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not report addresses or \
+             watchers. Connect to a server that runs 0.2.0 or later, or look up the session with \
+             `cons`."
                 .to_owned(),
         ),
         Some(0) if watchers.is_empty() => lines.push("No watches were found.".to_owned()),
         Some(0) => {}
-        Some(more) => lines.push(format!("Watches that are not listed: {more}.")),
+        Some(more) => lines.push(format!("Watches not listed: {more}.")),
     }
     if answer.may_see_all == Some(false) {
         lines.push(
-            "Addresses, identities and watchers are shown only with the permission ADMIN on these \
-             znodes: log in."
+            "Addresses, identities and watchers require ADMIN permission on these znodes: \
+             authenticate to see them."
                 .to_owned(),
         );
     }
     lines.extend(inquiry::missing_members(&answer.missing));
     if ephemerals.iter().any(|row| row.is_connected.is_none() && row.opened_on.is_some()) {
         lines.push(
-            "A member with ? has opened the session. The client may have moved since.".into(),
+            "A ? marks the server that created the session. The client may have moved since."
+                .into(),
         );
     }
     lines
@@ -197,13 +200,13 @@ mod tests {
 holder  0x1      10.0.0.7:5  digest:a\u000a\u001b[2J  1       1m01s  目-1
 waiter  0x2      -           -                        3?      1d01h  b-2
 waiter  -        -           -                        -       0s     c-3
-Ephemerals behind these: 3.
+Ephemeral znodes not listed: 3.
 
 WATCH      SESSION  ADDRESS  IDENTITY  MEMBER  CONNECTED  ZNODE
 recursive  0x4      [::1]:6  -         2       0s         /
-Watches that are not listed: 1.
-Member 3 does not answer, so its clients are unknown: it is down.
-A member with ? has opened the session. The client may have moved since.";
+Watches not listed: 1.
+Server 3 is not responding, so its clients are not listed: it is down.
+A ? marks the server that created the session. The client may have moved since.";
         let answer = without_chroot(serde_json::from_value(answer).expect("an answer"), "/app");
         assert_eq!(answer.ephemerals[1].path, "/l/b-2");
         assert_eq!(lines(&answer).join("\n"), expected);

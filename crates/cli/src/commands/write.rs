@@ -116,7 +116,7 @@ fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
     match done {
         Err(error) => Err(Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))),
         Ok(length) if length as u64 > LONGEST_FILE_BYTES => Err(Failure::refused(format!(
-            "{name} has more than {} MiB, which is too much for a znode",
+            "{name} is too large for a znode: over {} MiB",
             LONGEST_FILE_BYTES >> 20
         ))),
         Ok(_) => Ok(data),

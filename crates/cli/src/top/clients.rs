@@ -1,4 +1,4 @@
-//! The table of clients: what each uses, and the order that puts the heaviest on top.
+//! The client table of `top`: resource usage per connection, sorted by the selected column.
 
 use super::picture::{latency, short};
 use super::question::{Client, Server, Usage};
@@ -67,7 +67,7 @@ impl Sort {
 struct Row<'a> {
     client: &'a Client,
     server: &'a str,
-    /// Requests per second. A server that tells no [`Usage`] has none in the first picture.
+    /// Requests per second. Unknown on the first refresh if the server reports no [`Usage`].
     rate: Option<f64>,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Clients<'a> {
         let mut rows = Vec::new();
         for server in servers {
             let Ok(answer) = &server.answer else { continue };
-            // Connections without a session are those of four-letter words, such as ours.
+            // Connections without a session are those of four-letter commands, such as ours.
             for client in answer.clients.iter().filter(|client| !client.session.is_empty()) {
                 let measured = || server.change.as_ref()?.clients.get(&client.address).copied();
                 let rate =

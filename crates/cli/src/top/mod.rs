@@ -33,21 +33,21 @@ pub const OPTIONS: OptionTable = OptionTable::free(&[
         "Port of the AdminServer, or a port for each server, separated by commas; \
                       default 8080",
     ),
-    CliOption::valued("i", "Seconds between two pictures, default 2"),
-    CliOption::valued("n", "End after so many pictures"),
+    CliOption::valued("i", "Refresh interval in seconds, default 2"),
+    CliOption::valued("n", "Exit after this many refreshes"),
     CliOption::valued(
         "s",
         "Sort the clients by cpu (default), requests, in, out, unsent, watches or ephemerals",
     ),
-    CliOption::flag("b", "Print one picture after the other, for a file or a pipe"),
+    CliOption::flag("b", "Batch mode: append each refresh, for a file or pipe"),
 ]);
 
-/// Shows the ensemble until the user presses a key. Without a terminal it prints one picture, or as
-/// many as the option `-n` says. `properties` say how AdminServers are reached that take TLS alone.
+/// Runs the live view until the user quits. Without a terminal, prints once or `-n` times.
+/// `properties` has the TLS settings for AdminServers.
 ///
 /// # Errors
-/// The options are invalid, the terminal cannot be set up, no server answers while pictures are
-/// printed, or none serves in the last of them.
+/// The options are invalid, or the terminal cannot be set up. In batch mode: no server responds, or
+/// none is serving at the last refresh.
 pub fn run(
     servers: &str,
     tokens: &[String],
@@ -88,7 +88,7 @@ pub fn run(
         .map(|(at, name)| Server::new(name, admin(at)))
         .collect();
     if servers.is_empty() {
-        return Err(Failure::refused("top: no server is named"));
+        return Err(Failure::refused("top: no server specified"));
     }
     if is_batch {
         print_pictures(&mut servers, interval, count, sort)
@@ -138,12 +138,12 @@ fn print_pictures(
     if printed == 0 || servers.iter().any(serves) {
         Ok(())
     } else {
-        Err(Failure::refused("top: no server serves"))
+        Err(Failure::refused("top: no server is serving requests"))
     }
 }
 
-/// Returns the width of printed pictures: that of the terminal, or else what `COLUMNS` says. A file
-/// or a pipe has no limit.
+/// Returns the width of batch output: that of the terminal, or else what `COLUMNS` says. A file or
+/// a pipe has no limit.
 fn printed_width() -> usize {
     let of_terminal = tcgetwinsize(std::io::stdout()).ok().map(|size| usize::from(size.ws_col));
     let of_variable = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|width| *width > 0);
@@ -159,7 +159,7 @@ fn nobody_answers(servers: &[Server]) -> Option<String> {
             server.answer.as_ref().err().map(|reason| format!("{}: {reason}", server.name))
         })
         .collect::<Option<_>>()?;
-    Some(format!("top: no server answers ({})", reasons.join("; ")))
+    Some(format!("top: no server is responding ({})", reasons.join("; ")))
 }
 
 fn show(
@@ -168,8 +168,8 @@ fn show(
     count: Option<u64>,
     mut sort: Sort,
 ) -> Result<(), Failure> {
-    let _screen =
-        Screen::enter().map_err(|error| Failure::refused(format!("top: no terminal: {error}")))?;
+    let _screen = Screen::enter()
+        .map_err(|error| Failure::refused(format!("top: cannot set up the terminal: {error}")))?;
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;

@@ -1,4 +1,5 @@
-//! Formats the answers of the servers as lines of text that fit into the window.
+//! Renders one refresh of `top`: a summary, the servers, their health, and the busiest paths and
+//! clients, fitted to the terminal.
 
 use super::clients::{Clients, Sort};
 use super::question::{Answer, Busy, Server};
@@ -8,7 +9,7 @@ use oxkeeper_base::escape::{Escaped, Notation};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A picture of the ensemble.
+/// One refresh of the display.
 pub struct Picture<'a> {
     /// Servers with their answers.
     pub servers: &'a [Server],
@@ -16,7 +17,7 @@ pub struct Picture<'a> {
     pub width: usize,
     /// Height of the window in lines.
     pub height: usize,
-    /// Time between two pictures.
+    /// Time between refreshes.
     pub interval: Duration,
     /// Whether to use colours, as on a terminal.
     pub has_colours: bool,
@@ -55,7 +56,7 @@ const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 const LEAST_LINES_BELOW: usize = 8;
 
 impl Picture<'_> {
-    /// Returns the lines of the picture.
+    /// Returns the lines to display.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = self.paragraph(BOLD, &self.headline());
         let mut parts = self.server_parts().into_iter();
@@ -171,7 +172,7 @@ impl Picture<'_> {
         lines.collect()
     }
 
-    /// Says which servers do not tell everything, and what helps.
+    /// Lists the servers that refuse some commands, and how to allow them.
     fn advice(&self) -> Vec<String> {
         let mut silent: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
         for server in self.servers {
@@ -183,13 +184,12 @@ impl Picture<'_> {
         }
         let texts = silent.into_iter().map(|(words, servers)| {
             format!(
-                "{} {} no {}, neither as four-letter words nor by an AdminServer. Either helps: \
-                 top -a PORT, with the AdminServer's port (if it takes TLS alone, \
-                 -Dzookeeper.ssl.trustStore.location=FILE before top), or in zoo.cfg \
-                 4lw.commands.whitelist=srvr,{}",
-                servers.join(", "),
-                if servers.len() == 1 { "tells" } else { "tell" },
+                "No output of {} from {}: neither four-letter commands nor an AdminServer \
+                 provide it. Set 4lw.commands.whitelist=srvr,{} in zoo.cfg, or pass the \
+                 AdminServer's port with top -a PORT (for HTTPS, add \
+                 -Dzookeeper.ssl.trustStore.location=FILE before top)",
                 words.join(", "),
+                servers.join(", "),
                 words.join(",")
             )
         });
@@ -456,7 +456,7 @@ mod tests {
         .lines();
         let text = lines.join(" ");
         assert!(
-            text.contains("a:2181 tells no mntr, cons,")
+            text.contains("No output of mntr, cons from a:2181:")
                 && text.contains("4lw.commands.whitelist=srvr,mntr,cons"),
             "{text}"
         );

@@ -1,5 +1,5 @@
-//! Asks servers with four-letter words, or their AdminServers for what these do not tell, and
-//! computes rates from two answers.
+//! Polls the servers for `top` with four-letter commands, falling back to the AdminServer for those
+//! that are not whitelisted. Rates are computed from consecutive polls.
 
 use crate::ask::{self, AdminPort, AdminServer, word};
 use crate::health::{Finding, Health};
@@ -28,13 +28,13 @@ pub struct Server {
     pub answer: Result<Answer, String>,
     /// Rates between the last two answers.
     pub change: Option<Change>,
-    /// Words that it does not allow or know. Servers log each word, so these are not sent again
+    /// Commands that it has refused. Servers log each command, so these are not sent again
     /// until it has been unreachable, as it is during a restart with another configuration.
     unanswered: Vec<&'static str>,
 }
 
-/// The combined answers to several words. Optional values are missing if the server does not allow
-/// the word.
+/// The combined answers to several commands. Optional values are missing if the server does not
+/// allow the command.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     at: Option<Instant>,
@@ -76,7 +76,7 @@ pub struct Answer {
     pub paths: Vec<Busy>,
     /// What is wrong, from Oxkeeper servers only, worst first.
     pub findings: Vec<Finding>,
-    /// Words that the server does not allow, if its AdminServer does not answer in their place.
+    /// Commands that the server does not allow, if its AdminServer does not answer in their place.
     pub refused: Vec<&'static str>,
 }
 
@@ -104,7 +104,7 @@ pub struct Client {
 /// What a client uses. The server computes the rates.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Usage {
-    /// Share of one processor.
+    /// Percentage of one CPU.
     pub cpu_percent: f64,
     /// Packets from the client.
     pub requests_per_s: f64,
@@ -162,7 +162,7 @@ impl Server {
         Self {
             name,
             admin,
-            answer: Err("not asked yet".to_owned()),
+            answer: Err("not polled yet".to_owned()),
             change: None,
             unanswered: Vec::new(),
         }
@@ -199,7 +199,7 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
         if !Srvr(&srvr).is_not_serving() {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
-        // A server that does not serve does not tell its version, so it may not know the word.
+        // A server that does not serve does not tell its version, so it may not know the command.
         answer.outage = Some("not serving: it is up, but has no leader".to_owned());
         if !unanswered.contains(&"hlth") {
             match word(name, "hlth").map(|text| Health::read(&text)) {
@@ -231,7 +231,7 @@ fn ask(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io:
         _ => true,
     };
     // The AdminServer is looked for at the first refusal. Once it is known it is asked first, since
-    // the whitelist probably lacks the further words, too.
+    // the whitelist probably lacks the further commands, too.
     let found: OnceCell<Option<AdminServer>> = OnceCell::new();
     for (four, read) in words {
         if !is_needed(four, &answer) {
@@ -279,7 +279,7 @@ impl Answer {
         self.role = srvr.mode().unwrap_or_default().to_owned();
     }
 
-    /// Reads what a four-letter word would have told from the AdminServer.
+    /// Reads what a four-letter command would have told from the AdminServer.
     fn read_admin(&mut self, admin: &AdminServer, four: &str) -> io::Result<()> {
         match four {
             "mntr" => {
@@ -289,7 +289,9 @@ impl Answer {
             }
             "clts" => {
                 if !self.read_usage(&admin.json(Route::Clients.path())?) {
-                    return Err(io::Error::other("the console is off, or needs a login"));
+                    return Err(io::Error::other(
+                        "the console is disabled, or requires authentication",
+                    ));
                 }
             }
             "cons" => {
@@ -304,7 +306,7 @@ impl Answer {
             _ => {
                 let told: Overview = admin.json(Route::Overview.path())?;
                 if told.version.is_empty() {
-                    return Err(io::Error::other("the console is off"));
+                    return Err(io::Error::other("the console is disabled"));
                 }
                 let paths = told.busy_paths.into_iter();
                 self.paths.extend(paths.map(|it| Busy {

@@ -143,7 +143,7 @@ impl AdminCommand {
 /// Everything that commands print.
 #[derive(Clone)]
 pub struct AdminView<'a> {
-    /// The parts that four-letter words print, too.
+    /// The parts that four-letter commands print, too.
     pub server: &'a ServerView<'a>,
     /// The ensemble, as a member sees it; `None` on a standalone server.
     pub quorum: Option<&'a QuorumView>,

@@ -22,7 +22,7 @@ pub const TRACE_MASK_DEFAULT: i64 = 0x132;
 /// The data for all four-letter commands.
 #[derive(Default)]
 pub struct ServerView<'a> {
-    /// Whether the server answers requests. If not, most words answer with one line that says so.
+    /// Whether the server answers requests. If not, most commands only say so.
     pub serving: bool,
     /// What [`crate::version::full`] gives.
     pub version: &'a str,
@@ -110,7 +110,7 @@ pub struct Statistics {
     pub latency_average_ms: f64,
     /// Greatest ms.
     pub latency_max_ms: i64,
-    /// Packets received, this word included.
+    /// Packets received, including this command.
     pub packets_received: u64,
     /// Packets sent.
     pub packets_sent: u64,
@@ -146,7 +146,7 @@ impl Statistics {
 pub struct ConnectionView {
     /// The client's end.
     pub address: SocketAddr,
-    /// What Java's selector waits for: 0 nothing (as for a four-letter word), 1 read, 4 write, 5
+    /// What Java's selector waits for: 0 nothing (for a four-letter command), 1 read, 4 write, 5
     /// both.
     pub interest_ops: u32,
     /// Whether it has come by `secureClientPort`.
@@ -182,7 +182,7 @@ pub struct ConnectionSession {
     pub last_latency_ms: i64,
     /// Least ms; 0 before the first.
     pub min_latency_ms: i64,
-    /// Mean ms, cut off to a whole number.
+    /// Mean ms, truncated to a whole number.
     pub average_latency_ms: i64,
     /// Greatest ms.
     pub max_latency_ms: i64,

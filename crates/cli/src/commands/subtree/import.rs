@@ -29,7 +29,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     let (name, root) = (arguments.operand(1), arguments.operand(2));
     path::validate(root, false).map_err(CallError::Path)?;
     let on_existing = match (arguments.given.has("f"), arguments.has_switch("skip-existing")) {
-        (true, true) => return Err(Failure::refused("Give -f or --skip-existing, not both")),
+        (true, true) => return Err(Failure::refused("Use -f or --skip-existing, not both")),
         (true, false) => OnExisting::Replace,
         (false, true) => OnExisting::Keep,
         (false, false) => OnExisting::KeepIfSame,
@@ -170,8 +170,8 @@ fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
     match node.masked_id() {
         Some(id) if !matches!(node.kind, Kind::Ephemeral(_)) => Err(Failure::refused(format!(
             "{name}: the ACL of \"{}\" has digest:{id}, whose hash was masked in the export, so \
-             that no password matches it. Export again with the permission ADMIN, open all znodes \
-             with `import -n`, or accept such ACLs with `import -m`",
+             no password matches it. Export again with ADMIN permission, use open ACLs with \
+             `import -n`, or accept such ACLs with `import -m`",
             node.path
         ))),
         _ => Ok(()),
@@ -180,18 +180,19 @@ fn refuse_masked(name: &str, node: &Node) -> Result<(), Failure> {
 
 fn counters_behind(behind: &[Behind]) -> Failure {
     let mut message =
-        "All znodes are there, but these sequence counters were not restored:".to_owned();
+        "All znodes were imported, but these sequence counters were not restored:".to_owned();
     for Behind { path, next, wanted, error } in behind.iter().take(MAX_NAMED) {
         let reason =
             error.as_ref().map_or(String::new(), |error| format!(" ({})", error.message()));
         let next = next.map_or("unknown".to_owned(), |next| next.to_string());
-        message += &format!("\n  {path}: the next one is {next}, and would be {wanted}{reason}");
+        message +=
+            &format!("\n  {path}: next sequence number is {next}, expected {wanted}{reason}");
     }
     if behind.len() > MAX_NAMED {
         message += &format!("\n  and {} more", behind.len() - MAX_NAMED);
     }
     if behind.iter().any(|behind| behind.error.is_none()) {
-        message += "\n`import -f -s` restores them, however long that takes";
+        message += "\n`import -f -s` restores them, which may take a long time";
     }
     Failure::Refused { message, exit_code: EXIT_COUNTERS_BEHIND, error: None }
 }

@@ -1,5 +1,5 @@
-//! What `import` does about `/keeper`. An export from ClickHouse Keeper has znodes there by which
-//! ClickHouse would take any server for Keeper.
+//! Warns about or skips `/keeper` during an import. An export from ClickHouse Keeper has znodes
+//! there that make ClickHouse mistake any server for Keeper, and hang.
 
 use super::target;
 use crate::commands::Context;
@@ -45,8 +45,8 @@ impl<'a> KeeperFilter<'a> {
             self.skipped += 1;
         } else if MARKS.contains(&path.as_str()) {
             let warning = format!(
-                "Warning: with {path}, ClickHouse takes the server for ClickHouse Keeper and \
-                 hangs. Leave {ROOT} out with `import --skip-keeper`, or delete it afterwards with \
+                "Warning: {path} makes ClickHouse mistake this server for ClickHouse Keeper and \
+                 hang. Skip {ROOT} with `import --skip-keeper`, or delete it afterwards with \
                  `deleteall {ROOT}`"
             );
             progress.suspend(|| self.context.console.error(&warning));
@@ -57,7 +57,7 @@ impl<'a> KeeperFilter<'a> {
     pub fn report(&self) {
         if self.skips {
             self.context.say(
-                || format!("Left out {} znodes of {ROOT}", self.skipped),
+                || format!("Skipped {} znodes of {ROOT}", self.skipped),
                 || serde_json::json!({"path": ROOT, "skippedKeeper": self.skipped}),
             );
         }

@@ -307,11 +307,14 @@ impl<'a> Plan<'a> {
             warn(format!("{path} stays {kind}, unlike in the export, so the server may delete it"));
         }
         if self.transient.len() > MAX_NAMED {
-            warn(format!("{} more znodes keep another kind", self.transient.len() - MAX_NAMED));
+            warn(format!(
+                "{} more znodes keep a type that differs from the export",
+                self.transient.len() - MAX_NAMED
+            ));
         }
         if self.masked > 0 {
             warn(format!(
-                "the digest hashes of {} existing znodes are masked. Without the permission ADMIN \
+                "the digest hashes of {} existing znodes are masked. Without ADMIN permission \
                  they are neither compared nor replaced",
                 self.masked
             ));
@@ -383,8 +386,8 @@ impl<'a> Plan<'a> {
                 };
                 format!(
                     "Would import {created} znodes into {root}, replace {replaced}, find \
-                     {unchanged} unchanged, leave out {skipped} ephemeral ones, and raise {raised} \
-                     counters.{limit}{rewrite} Nothing was changed"
+                     {unchanged} unchanged, skip {skipped} ephemeral znodes, and raise {raised} \
+                     sequence counters.{limit}{rewrite} Nothing was changed"
                 )
             },
             || {
@@ -409,8 +412,8 @@ impl<'a> Plan<'a> {
 
 fn line(would: &str, path: &str, differences: &[&str]) -> String {
     match differences {
-        ["unreadable"] => format!("{would:8} {path}  (it may not be read)"),
-        _ => format!("{would:8} {path}  (other {})", differences.join(" and ")),
+        ["unreadable"] => format!("{would:8} {path}  (no read permission)"),
+        _ => format!("{would:8} {path}  (different {})", differences.join(" and ")),
     }
 }
 

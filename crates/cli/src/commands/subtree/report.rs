@@ -1,4 +1,5 @@
-//! What an import has done to each znode, and how it says so.
+//! Tracks the result of each znode in an import, and prints the summary as text or JSON. After a
+//! failure it separates failed requests from those whose outcome is unknown.
 
 use crate::commands::Context;
 use crate::commands::sequences::Behind;
@@ -95,8 +96,9 @@ impl<'a> Report<'a> {
         });
         if let Failure::Refused { message, .. } = &mut failure {
             *message += &format!(
-                "\nThe import is incomplete: {} of {total} znodes were created and {} replaced. \
-                 Remove the cause, and run it again to continue",
+                "\n\
+                 The import is incomplete: {} of {total} znodes were created and {} replaced. Fix \
+                 the cause, and run it again to continue",
                 self.created, self.replaced
             );
         }
@@ -107,8 +109,8 @@ impl<'a> Report<'a> {
         let Self { root, created, replaced, ephemerals, kept, .. } = self;
         let kept = if *kept > 0 { format!(", kept {kept} existing ones") } else { String::new() };
         format!(
-            "Imported {created} znodes into {root}, replaced {replaced}, left out {ephemerals} \
-             ephemeral ones{kept}"
+            "Imported {created} znodes into {root}, replaced {replaced}, skipped {ephemerals} \
+             ephemeral znodes{kept}"
         )
     }
 

@@ -1,4 +1,5 @@
-//! Bounds the requests in flight by their number and by their bytes.
+//! The request window of `export` and `import`. It limits pipelined requests by count and by bytes,
+//! so that large znodes do not exhaust memory.
 
 use std::collections::VecDeque;
 
