@@ -1,4 +1,5 @@
-//! Prints times in the time zone of the user. [`crate::when`] reads them again.
+//! Formats timestamps in the local time zone, as ISO 8601 or as ZooKeeper's tools do.
+//! [`crate::when`] can parse all of these formats.
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_java_text::date::MONTHS;

@@ -1,5 +1,5 @@
-//! `oxkeeper certs`: writes an authority, certificates for members and clients, and the lines that
-//! configure them. [`authority`] makes the certificates.
+//! `oxkeeper certs`: writes a CA, server and client certificates, and the configuration snippets
+//! that use them. [`authority`] generates the certificates.
 
 mod authority;
 
@@ -40,33 +40,41 @@ pub fn arguments(command: Command) -> Command {
             option(
                 "member",
                 "HOST[,NAME...]",
-                "A server: the host of its server.N line, then its other names and addresses",
+                "Issue a server certificate for the host in its server.N line, and any other \
+                 names or addresses",
             )
             .value_parser(|text: &str| holder(Role::Member, text))
             .action(ArgAction::Append),
         )
         .arg(
-            option("client", "NAME[,URI...]", "A client, whose identity is x509:CN=NAME")
-                .value_parser(|text: &str| holder(Role::Client, text))
-                .action(ArgAction::Append),
+            option(
+                "client",
+                "NAME[,URI...]",
+                "Issue a client certificate with the identity x509:CN=NAME",
+            )
+            .value_parser(|text: &str| holder(Role::Client, text))
+            .action(ArgAction::Append),
         )
-        .arg(directory("dir", "Where the files are written").default_value("certs"))
-        .arg(directory("installed-in", "Where the files will be used, if not in that directory"))
+        .arg(directory("dir", "Output directory").default_value("certs"))
+        .arg(directory(
+            "installed-in",
+            "Directory that the generated settings refer to, if not --dir",
+        ))
         .arg(
-            option("days", "N", "Life of the certificates of members and clients")
+            option("days", "N", "Validity of server and client certificates, in days")
                 .value_parser(value_parser!(i64).range(1..=AUTHORITY_DAYS))
                 .default_value("365"),
         )
         .arg(
-            option("port", "PORT", "The secureClientPort in the members' lines")
+            option("port", "PORT", "secureClientPort for the generated server settings")
                 .value_parser(value_parser!(u16).range(1..))
                 .default_value("2281"),
         )
         .after_help(
-            "Repeat --member and --client for each one. Without either, they are localhost and \
-             \"client\". The first run makes the authority, ca.pem with ca.key; later runs in the \
-             same directory use it to add or renew certificates. No server or client needs ca.key: \
-             keep it secret.",
+            "Repeat --member and --client as needed. The default is one server, localhost, and \
+             one client, \"client\". The first run creates the CA (ca.pem and ca.key); later runs \
+             in the same directory reuse it to add or renew certificates. Keep ca.key secret: no \
+             server or client needs it.",
         )
 }
 
@@ -92,14 +100,19 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
         );
         replace(&store, &pem, PRIVATE)?;
         replace(&settings, &lines, PUBLIC)?;
-        say!("{}: key and certificate of {}, until {}", store.display(), holder.name, day(ends));
+        say!(
+            "{}: key and certificate for {}, valid until {}",
+            store.display(),
+            holder.name,
+            day(ends)
+        );
         match holder.role {
-            Role::Member => say!("{}: add these lines to its zoo.cfg", settings.display()),
+            Role::Member => say!("{}: add these lines to the server's zoo.cfg", settings.display()),
             Role::Client => say!("{}: use it with -client-configuration", settings.display()),
         }
     }
     say!(
-        "Each member and client needs its own .pem file and {AUTHORITY_FILE} in {}, readable by \
+        "Each server and client needs its own .pem file and {AUTHORITY_FILE} in {}, readable by \
          its user.",
         installed.display()
     );
@@ -122,11 +135,13 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
         name.parse::<IpAddr>().is_ok() || is_plain(name.strip_prefix("*.").unwrap_or(name), ".-_")
     };
     let is_uri = |name: &str| name.contains("://") && name.bytes().all(|b| b.is_ascii_graphic());
-    let no_host = |name| format!("{name:?} is no host name or address; give it without a port");
+    let no_host = |name| format!("invalid hostname or address {name:?}; do not include a port");
     match role {
         Role::Member if !is_host(&name) => return Err(no_host(&name)),
         Role::Client if !is_plain(&name, ".-_@") => {
-            return Err("a client's name consists of ASCII letters, digits and . - _ @".to_owned());
+            return Err(
+                "invalid client name: use only ASCII letters, digits and . - _ @".to_owned()
+            );
         }
         Role::Member | Role::Client => {}
     }
@@ -135,7 +150,7 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
             Role::Member if is_host(other) => {}
             Role::Member => return Err(no_host(other)),
             Role::Client => {
-                return Err(format!("{other:?} is no URI; repeat --client for each one"));
+                return Err(format!("invalid URI {other:?}; repeat --client for each client"));
             }
         }
     }
@@ -165,7 +180,7 @@ fn file_names(holder: &Holder) -> (String, String) {
     }
 }
 
-/// Reads the authority of a directory, or makes one if there is none.
+/// Loads the directory's CA, or creates one.
 fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
     let (file, key_file) = (directory.join(AUTHORITY_FILE), directory.join(AUTHORITY_KEY_FILE));
     let read = |path: &Path| match fs::read(path) {
@@ -175,8 +190,8 @@ fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
     };
     let refusal = |cause: &dyn std::fmt::Display| {
         Failure::usage(format!(
-            "{} and {} cannot issue certificates: {cause}. Restore both files, or choose an empty \
-             directory with --dir for a new authority",
+            "Cannot issue certificates with {} and {}: {cause}. Restore both files, or create a \
+             new CA with an empty --dir",
             file.display(),
             key_file.display()
         ))
@@ -188,14 +203,14 @@ fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
                 .map_err(|error| Failure::unexpected(error.to_string()))?;
             replace(&key_file, &authority.key_pem(), PRIVATE)?;
             replace(&file, &authority.pem, PUBLIC)?;
-            say!("{}: a new authority, until {}", file.display(), day(authority.ends));
-            say!("{}: its key; keep it secret, and off the servers", key_file.display());
+            say!("{}: new CA certificate, valid until {}", file.display(), day(authority.ends));
+            say!("{}: CA private key; keep it secret and off the servers", key_file.display());
             authority
         }
         _ => return Err(refusal(&"one of them is missing")),
     };
     if authority.ends <= now {
-        return Err(refusal(&format!("the authority ended on {}", day(authority.ends))));
+        return Err(refusal(&format!("the CA expired on {}", day(authority.ends))));
     }
     Ok(authority)
 }
@@ -205,17 +220,17 @@ fn lines(role: Role, store: &Path, trusted: &Path, port: u16) -> String {
     let [store, trusted] = [store, trusted].map(|path| escape_value(&path.to_string_lossy()));
     match role {
         Role::Member => format!(
-            "# TLS for clients. Remove the plain client port once all of them use this one.\n\
+            "# TLS for clients. Remove the plaintext client port once all clients use TLS.\n\
              secureClientPort={port}\n\
              serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
              ssl.keyStore.location={store}\n\
              ssl.trustStore.location={trusted}\n\
-             # TLS between members. A running ensemble first needs a rolling restart with\n\
+             # Quorum TLS. A running ensemble first needs a rolling restart with\n\
              # portUnification=true in place of sslQuorum=true, and then one with both.\n\
              sslQuorum=true\n\
              ssl.quorum.keyStore.location={store}\n\
              ssl.quorum.trustStore.location={trusted}\n\
-             # This keeps the certificates of clients off the links between members.\n\
+             # Prevents client certificates from being used to join the quorum.\n\
              ssl.quorum.hostnameVerification=true\n"
         ),
         Role::Client => format!(

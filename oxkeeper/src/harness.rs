@@ -1,5 +1,5 @@
-//! Hands `oxkeeper bench compare` and its like over to `oxkeeper-bench`, the developers' benchmark
-//! harness. That is a program of its own, and is not shipped.
+//! Forwards `oxkeeper bench compare` and similar commands to `oxkeeper-bench`, the developers'
+//! benchmark harness. It is a separate binary and is not shipped.
 
 use oxkeeper_datadir::Failure;
 use oxkeeper_java_text::system_text;
@@ -16,7 +16,7 @@ pub const COMMANDS: &[&str] = &["compare", "ensemble", "document", "load", "stor
 /// Replaces this process by the harness, so that signals and the exit code need no forwarding.
 /// Returns only if that fails.
 ///
-/// A harness beside this program is preferred to one in `PATH`: it comes from the same build.
+/// A harness beside this binary is preferred to one in `PATH`: it comes from the same build.
 pub fn exec(arguments: &[String]) -> Failure {
     let beside = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
     let program = beside.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(PROGRAM));
@@ -24,9 +24,9 @@ pub fn exec(arguments: &[String]) -> Failure {
     let command = arguments.first().map_or("", String::as_str);
     Failure::unexpected(if error.kind() == ErrorKind::NotFound {
         format!(
-            "`oxkeeper bench {command}` needs the program {PROGRAM}, which is neither beside \
-             oxkeeper nor in PATH. Install it from Oxkeeper's sources with `cargo install --path \
-             dev/bench`. `oxkeeper bench HOST:PORT` measures running servers without it."
+            "`oxkeeper bench {command}` needs {PROGRAM}, which was not found next to oxkeeper or \
+             in PATH. Install it from Oxkeeper's sources with `cargo install --path dev/bench`. \
+             `oxkeeper bench HOST:PORT` measures running servers without it."
         )
     } else {
         format!(

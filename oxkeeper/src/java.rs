@@ -1,5 +1,5 @@
-//! The main classes of ZooKeeper, with their options, output and exit codes, for scripts that call
-//! this program in place of `java`. Flags of the JVM are ignored.
+//! Emulates the main classes of ZooKeeper's tools, with their options, output and exit codes, so
+//! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
 use crate::calendar::Local;
 use crate::{ended, output, words};
@@ -19,7 +19,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 type Class = fn(&[String]) -> Result<u8, Failure>;
 
-/// Classes that are no servers. The server itself knows `QuorumPeerMain` and `ZooKeeperServerMain`.
+/// The tool classes. The server's own parser handles `QuorumPeerMain` and `ZooKeeperServerMain`.
 const CLASSES: &[(&str, Class)] = &[
     ("server.persistence.TxnLogToolkit", txn_log_toolkit),
     ("server.SnapshotFormatter", snapshot_formatter),
@@ -76,9 +76,9 @@ fn print_help(usage: &str, options: &OptionTable) {
 
 const TXN_LOG_OPTIONS: OptionTable = OptionTable::free(&[
     CliOption::flag("h", "Show these options").long("help"),
-    CliOption::flag("r", "Write a copy with right checksums to <file>.fixed").long("recover"),
+    CliOption::flag("r", "Write a copy with corrected checksums to <file>.fixed").long("recover"),
     CliOption::flag("v", "With -r: print every entry, not just repaired ones").long("verbose"),
-    CliOption::flag("d", "Print every entry (what is done without options)").long("dump"),
+    CliOption::flag("d", "Print every entry (default)").long("dump"),
     CliOption::flag("y", "With -r: repair every checksum without asking").long("yes"),
     CliOption::flag("c", "Write the entries up to a zxid to <file>.chopped<zxid>").long("chop"),
     CliOption::valued("z", "With -c: the last zxid to keep").long("zxid"),
@@ -153,7 +153,7 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Prints a snapshot. Unlike Java's tool it also reports damage behind the znodes.
+/// Prints a snapshot. Unlike Java's tool it also reports corruption after the znodes.
 pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output::buffered();
@@ -167,7 +167,10 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     }
     out.flush()?;
     if let Err(reason) = loaded.end {
-        writeln!(output::errors(), "{file}: what is shown cannot be trusted: {reason}")?;
+        writeln!(
+            output::errors(),
+            "{file}: the snapshot is corrupt, so this output may be wrong: {reason}"
+        )?;
     }
     Ok(())
 }
@@ -178,16 +181,19 @@ const COMPARER_OPTIONS: OptionTable = OptionTable::free(&[
         .long("right")
         .value_name("RIGHT")
         .required(),
-    CliOption::valued("b", "(Required) Show subtrees that differ by more bytes of data")
-        .long("bytes")
-        .value_name("BYTETHRESHOLD")
-        .required(),
-    CliOption::valued("n", "(Required) Show subtrees that differ by more nodes")
+    CliOption::valued(
+        "b",
+        "(Required) Show subtrees whose size differs by more than this many bytes",
+    )
+    .long("bytes")
+    .value_name("BYTETHRESHOLD")
+    .required(),
+    CliOption::valued("n", "(Required) Show subtrees whose node count differs by more than this")
         .long("nodes")
         .value_name("NODETHRESHOLD")
         .required(),
     CliOption::flag("d", "Show every comparison").long("debug"),
-    CliOption::flag("i", "Ask for depths and paths").long("interactive"),
+    CliOption::flag("i", "Prompt for depths and paths").long("interactive"),
 ]);
 const COMPARER_USAGE: &str = "java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer";
 
@@ -203,7 +209,7 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
     let number = |option| {
         let text = parsed.value(option).unwrap_or_default();
         text.parse::<i32>()
-            .map_err(|_| Failure::unexpected(format!("-{option}: {text} is no number")))
+            .map_err(|_| Failure::unexpected(format!("-{option}: invalid number {text}")))
     };
     let options = comparer::Options {
         bytes: number("b")?,
@@ -239,10 +245,12 @@ pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result
 fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
     let usage = || {
         Failure::usage(
-            "USAGE:\nSnapshotRecursiveSummary  <snapshot_file>  <starting_node>  \
-             <max_depth>\nsnapshot_file:    a snapshot\nstarting_node:    the node whose subtree \
-             is summed up\nmax_depth:        how many levels below it are shown; 0 shows all. All \
-             levels are counted in any case.",
+            "USAGE:\n\
+             SnapshotRecursiveSummary  <snapshot_file>  <starting_node>  <max_depth>\n\
+             snapshot_file:    a snapshot\n\
+             starting_node:    the root of the subtree to summarise\n\
+             max_depth:        how many levels below it are shown; 0 shows all. Totals always \
+             include all levels.",
         )
     };
     let [file, start, depth] = arguments else { return Err(usage()) };
@@ -266,9 +274,11 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
             eprintln!("{complaint}");
         }
         say!(
-            "Usage:\nPurgeTxnLog dataLogDir [snapDir] -n count\n\tdataLogDir -- where the \
-             transaction logs are\n\tsnapDir -- where the snapshots are, if not there\n\tcount -- \
-             how many snapshots to keep, with the logs they need; at least 3"
+            "Usage:\n\
+             PurgeTxnLog dataLogDir [snapDir] -n count\n\
+             \tdataLogDir -- the transaction log directory\n\
+             \tsnapDir -- the snapshot directory, if different\n\
+             \tcount -- how many snapshots to keep, with the logs they need; at least 3"
         );
         Ok(EXIT_UNEXPECTED_ERROR)
     };

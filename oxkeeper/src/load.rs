@@ -1,7 +1,7 @@
-//! `oxkeeper bench HOST:PORT`: loads running servers for some seconds, prints throughput and
-//! latency, and leaves nothing behind.
+//! `oxkeeper bench HOST:PORT`: runs a short benchmark against live servers, and prints throughput
+//! and latency.
 //!
-//! All znodes are ephemeral ones below a container, so that the servers remove them even if this
+//! It uses only ephemeral znodes under a container node, so the servers clean up even if this
 //! process is killed.
 
 use hdrhistogram::Histogram;
@@ -130,13 +130,12 @@ pub fn run(load: &Load) -> Result<u8, Failure> {
         made => made,
     };
     made.map_err(failed(
-        "the servers allow no znode for the measurement; name a path that may be written as \
-         HOST:PORT/PATH",
+        "cannot create the benchmark's parent znode (use HOST:PORT/PATH with a writable path)",
     ))?;
     let data = vec![b'x'; load.data_bytes];
     let paths: Vec<String> = (0..load.znodes).map(|number| format!("{parent}/n{number}")).collect();
     let measured = each(&paths, |path| create(&owner, path, &data))
-        .map_err(failed("the znodes of the measurement cannot be created"))
+        .map_err(failed("cannot create the benchmark znodes"))
         .and_then(|()| measure(load, &parent, &paths, &data));
     // Whatever is left belongs to sessions that are closed now.
     let removed =
@@ -144,9 +143,12 @@ pub fn run(load: &Load) -> Result<u8, Failure> {
     owner.close();
     let errors = measured?;
     match removed {
-        Ok(()) => say!("All znodes of the measurement were removed."),
+        Ok(()) => say!("All benchmark znodes were removed."),
         Err(error) => {
-            say!("{parent} could not be removed ({error}): the servers remove it in some minutes.")
+            say!(
+                "Cannot remove {parent} ({error}); the servers will remove it within a few \
+                 minutes."
+            )
         }
     }
     Ok(u8::from(errors > 0))
@@ -160,7 +162,7 @@ fn open(servers: &str) -> Result<ZooKeeper, Failure> {
         Ok(session)
     } else {
         Err(failed(format!(
-            "no session opens within {} s; `oxkeeper status` says how the servers are",
+            "cannot open a session within {} s; check the servers with `oxkeeper status`",
             PATIENCE.as_secs()
         )))
     }
@@ -180,8 +182,8 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
     let sessions: Vec<ZooKeeper> =
         (0..load.sessions).map(|_| open(&load.servers)).collect::<Result<_, _>>()?;
     say!(
-        "{} sessions with {} requests in flight each, {} znodes of {} bytes, {:.1} s for each \
-         line; times in ms",
+        "{} sessions with {} requests in flight each, {} znodes of {} bytes, {:.1} s per \
+         workload; latency in ms",
         load.sessions,
         load.outstanding,
         load.znodes,
@@ -228,7 +230,7 @@ fn measure(load: &Load, parent: &str, paths: &[String], data: &[u8]) -> Result<u
             ms(longest)
         );
         if let Some(error) = outcomes.iter().find_map(|outcome| outcome.last_error.as_ref()) {
-            say!("  the last error: {error}");
+            say!("  last error: {error}");
         }
         errors += failed;
     }

@@ -1,6 +1,6 @@
-//! What `oxkeeper preflight` concludes from the members of a running ensemble before one of them is
-//! started or replaced: versions, roles, synchronisation, quorum, and whether all have the same
-//! configuration. [`survey`] asks them, and `preflight` checks the files.
+//! The ensemble checks of `oxkeeper preflight`: whether it is safe to start or replace one server.
+//! They cover versions, roles, follower sync, quorum and configuration differences. [`survey`]
+//! queries the running servers.
 
 mod comparison;
 pub mod survey;
@@ -26,8 +26,8 @@ const TRACES: &[(&str, &str)] = &[
 
 type Answers = BTreeMap<Sid, Result<Seen, Silence>>;
 
-/// Asks all members at the same time, and reports what speaks against starting or stopping this
-/// one. Returns the releases of those that run ZooKeeper.
+/// Queries all servers in parallel, and reports why starting or stopping this one would be unsafe.
+/// Returns the releases of those that run ZooKeeper.
 pub fn check(
     report: &mut Report,
     config: &ServerConfig,
@@ -47,19 +47,16 @@ pub fn check(
     });
     let may_run = |sid: Sid| answers[&sid].as_ref().err().is_none_or(|silence| silence.may_run);
     if !answers.keys().any(|sid| may_run(*sid)) {
-        report.odd(
-            "no member of the ensemble answers: it is not running, and there is nothing to \
-             compare with",
-        );
+        report.odd("no server of the ensemble is responding; skipping the ensemble checks");
         return Vec::new();
     }
     let is_running = may_run(ensemble.my_id);
     for (sid, answer) in &answers {
         let is_own = *sid == ensemble.my_id;
-        let name = format!("server.{sid}{}", if is_own { " (this one)" } else { "" });
+        let name = format!("server.{sid}{}", if is_own { " (this server)" } else { "" });
         match answer {
             Ok(seen) if seen.mode.is_empty() => report.odd(&format!(
-                "{name} at {} runs, and serves nobody: it is in no quorum",
+                "{name} at {} is running but not serving: it is not part of a quorum",
                 seen.address
             )),
             Ok(seen) if seen.mode == "standalone" => judge_standalone(report, &name, seen, is_own),
@@ -78,8 +75,8 @@ pub fn check(
         report.bad(
             EXIT_UNEXPECTED_ERROR,
             &format!(
-                "{} all say that they lead: these are several ensembles, or an election is under \
-                 way",
+                "{} all report being leader: either they are separate ensembles, or an election \
+                 is in progress",
                 names(&leaders)
             ),
         );
@@ -92,7 +89,7 @@ pub fn check(
             judge_stop(report, &answers, &leaders, ensemble);
         } else {
             let remedy = remedy_for_ports(&names(&unknown), Security::of_process().has_tls());
-            report.odd(&format!("whether this member can be stopped is not known: {remedy}"));
+            report.odd(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
         }
     }
     answers.values().flatten().filter_map(|seen| Release::of_zookeeper(&seen.version)).collect()
@@ -114,13 +111,13 @@ fn remedy_for_ports(members: &str, is_secured: bool) -> String {
     if is_secured {
         // A port on a server.N line is a plain one.
         format!(
-            "the ports for TLS of {members} stand in their own files only; ask each of them with \
+            "the TLS client ports of {members} are not in this configuration; check each with \
              oxkeeper status -Dzookeeper.client.secure=true HOST:PORT"
         )
     } else {
         format!(
-            "end the lines of {members} with ;PORT, their client ports. ZooKeeper 3.4 cannot read \
-             such lines, so check a copy of zoo.cfg there"
+            "append the client port (;PORT) to the lines of {members}. ZooKeeper 3.4 cannot parse \
+             that, so with 3.4 run preflight on a copy of zoo.cfg"
         )
     }
 }
@@ -147,10 +144,7 @@ fn judge_standalone(report: &mut Report, name: &str, seen: &Seen, is_own: bool) 
         // Restarting it with this configuration is the remedy.
         report.odd(&text);
     } else {
-        report.bad(
-            EXIT_UNEXPECTED_ERROR,
-            &format!("{text}: see docs/troubleshooting.md#split-brain"),
-        );
+        report.bad(EXIT_UNEXPECTED_ERROR, &format!("{text}: see docs/runbooks/split-brain.md"));
     }
 }
 
@@ -184,7 +178,7 @@ fn judge_members(
             (comparison::of_own_line(ours, sid, &seen.options), "the same id, ports and role")
         }
         Err(why) => {
-            return report.odd(&format!("{summary}; its configuration is not known: {why}"));
+            return report.odd(&format!("{summary}; cannot read its configuration: {why}"));
         }
     };
     let mut is_same = true;
@@ -192,19 +186,21 @@ fn judge_members(
         match unlisted {
             // A leader accepts observers that it does not list, which makes a trial possible.
             Some((sid, true)) if sid == ensemble.my_id => continue,
-            Some((_, true)) => report.odd(&format!("{name} has other observers: {text}")),
+            Some((_, true)) => report.odd(&format!("{name} lists different observers: {text}")),
             // The majorities before and after adding one voter overlap.
             Some((sid, false)) if sid == ensemble.my_id && !is_running => report.odd(&format!(
-                "{name} does not list this member yet: add it with reconfig, or by a rolling restart"
+                "{name} does not list this server yet: add it with reconfig, or by a rolling \
+                 restart"
             )),
-            _ => report.bad(EXIT_UNEXPECTED_ERROR, &format!("{name} means another ensemble: {text}")),
+            _ => report
+                .bad(EXIT_UNEXPECTED_ERROR, &format!("{name} has a different membership: {text}")),
         }
         is_same = false;
     }
     match &seen.config {
         _ if !is_same => {}
         Ok(theirs) if theirs.version != ours.version => report.odd(&format!(
-            "{summary}, {agreement} in version {:x} of the configuration, here {:x}",
+            "{summary}, {agreement}, but configuration version {:x} (local: {:x})",
             theirs.version, ours.version
         )),
         _ => report.good(&format!("{summary}, {agreement}")),
@@ -225,15 +221,15 @@ fn judge_options(
     ];
     for (key, value) in ours {
         if let Some(theirs) = seen.options.get(key).filter(|theirs| **theirs != value.to_string()) {
-            report.odd(&format!("{name} has {key}={theirs}, this configuration {value}"));
+            report.odd(&format!("{name} has {key}={theirs}, but this configuration has {value}"));
         }
     }
     if let Some(algorithm) = seen.options.get("electionAlg").filter(|it| *it != "3") {
         report.bad(
             EXIT_UNEXPECTED_ERROR,
             &format!(
-                "{name} has electionAlg={algorithm}: restart the ensemble with electionAlg=3 first, \
-                 which is the only one that Oxkeeper implements"
+                "{name} has electionAlg={algorithm}, which Oxkeeper does not support: restart the \
+                 ensemble with electionAlg=3 first"
             ),
         );
     }
@@ -247,7 +243,7 @@ fn judge_options(
         {
             report.bad(
                 EXIT_UNEXPECTED_ERROR,
-                &format!("{name} has {option} in use ({figure} of mntr), which is not there yet"),
+                &format!("{name} uses {option} (see {figure} in mntr), which is not supported yet"),
             );
         }
     }
@@ -281,34 +277,34 @@ fn judge_stop(report: &mut Report, answers: &Answers, leaders: &[Sid], ensemble:
                     .odd(&format!("leader {leader} has {synced} of {followers} followers in sync"));
             }
             if leader == ensemble.my_id {
-                report.odd("this member leads: exchange it last");
+                report.odd("this server is the leader: migrate it last");
             }
         }
         [] => report.bad(
             EXIT_UNEXPECTED_ERROR,
-            "no member that answers leads: the ensemble has no quorum, or its leader cannot be \
-             asked from here",
+            "no leader found: the ensemble has no quorum, or its leader is unreachable from this \
+             host",
         ),
         _ => {}
     }
     let others = others.count();
     if !quorum.is_reached(|sid| sid != ensemble.my_id && serves(sid)) {
         let text = format!(
-            "without this member {serving} of the {others} other voters serve, which is no \
-             quorum: bring them back before it is stopped"
+            "stopping this server would lose quorum: only {serving} of the {others} other voters \
+             are serving. Bring the others back first"
         );
         report.bad(EXIT_UNEXPECTED_ERROR, &text);
     } else if serving < others {
         report.bad(
             EXIT_UNEXPECTED_ERROR,
             &format!(
-                "{} of the other voters is missing: bring it back first, or the next failure \
-                 stops the ensemble",
+                "{} of the other voters not serving: bring them back first, or one more failure \
+                 may lose quorum",
                 others - serving
             ),
         );
     } else if leaders.len() == 1 {
-        report.good(&format!("all {others} other voters serve: this member can be stopped"));
+        report.good(&format!("all {others} other voters are serving: this server can be stopped"));
     }
 }
 

@@ -1,5 +1,5 @@
-//! `oxkeeper preflight zoo.cfg`: checks whether a server would start with this configuration and
-//! these directories. It changes nothing. [`super::members`] asks the other members of an ensemble.
+//! `oxkeeper preflight zoo.cfg`: checks, without changing anything, whether a server would start
+//! with this configuration and data. [`super::members`] checks the rest of the ensemble.
 
 mod java_only;
 mod keeper;
@@ -76,7 +76,7 @@ impl log::Log for Warnings {
     fn flush(&self) {}
 }
 
-/// Reads certificates and logins as a start does.
+/// Loads the TLS and SASL credentials as startup does.
 fn check_security(report: &mut Report, config: &ServerConfig) {
     let is_shown = log::set_logger(&Warnings).is_ok();
     if is_shown {
@@ -106,7 +106,7 @@ pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
 
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
 /// start without options that the scripts set or without its logs, or if the ensemble, which is
-/// asked if `asks_members`, is not ready for an exchange.
+/// asked if `asks_members`, is not ready for a rolling migration.
 pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
     let mut request = Request::of_file(file, |name| std::env::var(name).ok());
@@ -137,8 +137,8 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
         if !appenders.is_empty() {
             report.odd(&format!(
-                "{} sends the log to {}, but is not read here: with \
-                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE it is written to a rolling file in ZOO_LOG_DIR",
+                "{} logs to {}, but Oxkeeper does not read it: set \
+                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE to log to a rolling file in ZOO_LOG_DIR",
                 file.display(),
                 appenders.join(", ")
             ));
@@ -161,7 +161,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         // The directories can be checked nevertheless.
         None => directories_of(file).ok(),
     };
-    // In the order of a start, which ends at the first problem.
+    // Same order as at startup, so that the first problem determines the exit code.
     let refusal = loaded.as_ref().and_then(|loaded| loaded.config.check_directories().err());
     if let Some(error) = &refusal {
         report.bad(code_of(error.exit_code), &error.message);
@@ -201,9 +201,8 @@ fn check_running_servers(report: &mut Report, config: &ServerConfig) {
     let releases = match config.ensemble.as_ref().map(|it| security::as_reached(config, it)) {
         Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
         Some(Err(why)) => {
-            return report.odd(&format!(
-                "the members take clients over TLS only, and cannot be asked: {why}"
-            ));
+            return report
+                .odd(&format!("cannot query the servers, which accept only TLS clients: {why}"));
         }
         None => members::standalone_release(config).into_iter().collect(),
     };
@@ -253,16 +252,16 @@ fn check_directories(report: &mut Report, places: &Directories) -> bool {
             Err(_) => {
                 are_there = false;
                 let result =
-                    if snapshots.exists() { "" } else { ", and begins with an empty database" };
+                    if snapshots.exists() { "" } else { " and start with an empty database" };
                 report.odd(&format!(
-                    "{} does not exist: a start makes it{result}",
+                    "{} does not exist: the server will create it{result}",
                     directory.display()
                 ));
                 continue;
             }
             Ok(metadata) if !metadata.is_dir() => {
                 are_there = false;
-                report.bad(unusable, &format!("{} is no directory", directory.display()));
+                report.bad(unusable, &format!("{} is not a directory", directory.display()));
                 continue;
             }
             Ok(_) => {}
@@ -296,12 +295,14 @@ fn check_log_directory(report: &mut Report, places: &Directories, is_member: boo
     // What cannot be read is reported by the other checks.
     let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), places).check() else { return };
     if places.log.join(INITIALIZE).exists() {
-        return report.odd(&format!("{mismatch} The file `initialize` lets the next start go on."));
+        return report.odd(&format!(
+            "{mismatch} The server will start anyway, because the file `initialize` exists."
+        ));
     }
     let mut text = mismatch.for_start().to_string();
     if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
-        text += " While the others serve, this member needs no such file: it starts without a \
-                 vote, and they send it all data.";
+        text += " That file is not needed while the rest of the ensemble is serving: this server \
+                 starts without voting and syncs all data from the leader.";
     }
     report.bad(EXIT_UNEXPECTED_ERROR, &text);
 }
@@ -316,8 +317,8 @@ fn check_first_snapshot(report: &mut Report, places: &Directories, trusts_logs: 
         report.bad(
             EXIT_UNEXPECTED_ERROR,
             "set snapshot.trust.empty=true if this directory is from ZooKeeper 3.4: it has \
-             transaction logs but no snapshot. From any later version, a snapshot was lost: \
-             restore it",
+             transaction logs but no snapshot. If it is from a later version, a snapshot was \
+             lost: restore it",
         );
     }
 }
@@ -333,7 +334,7 @@ fn check_files(report: &mut Report, places: &Directories) -> Result<(), Failure>
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
             match (verdict.problem, verdict.note) {
                 (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
-                    report.odd(&format!("{}: {problem}; a start does not need it", entry.name))
+                    report.odd(&format!("{}: {problem}; not needed for recovery", entry.name))
                 }
                 (Some(problem), _) => {
                     report.bad(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
@@ -374,7 +375,7 @@ fn check_snapshots(report: &mut Report, places: &Directories) -> Result<Option<Z
         }
     }
     if count > 0 {
-        report.bad(EXIT_UNEXPECTED_ERROR, "no snapshot can be used: restore one from a backup");
+        report.bad(EXIT_UNEXPECTED_ERROR, "no valid snapshot: restore one from a backup");
     }
     Ok(None)
 }

@@ -94,7 +94,7 @@ pub fn run(arguments: &[String], timeout: Duration) -> Result<u8, Failure> {
             Ok(answer) => {
                 say!(
                     "{server:width$}  not serving: {}",
-                    answer.lines().next().unwrap_or("it closed the connection without an answer")
+                    answer.lines().next().unwrap_or("connection closed without a response")
                 );
                 code = 1;
             }

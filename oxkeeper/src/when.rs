@@ -17,52 +17,51 @@ const MAX_AHEAD_MS: i64 = 86_400_000;
 /// Why a text names no single moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("this is no zxid: give it as 0x100000005 or in decimal")]
+    #[error("invalid zxid: use hexadecimal, such as 0x100000005, or decimal")]
     Zxid,
-    #[error("this is no time: give it as 2026-11-23T03:45:32Z, `2026-11-23 04:45` or `2h ago`")]
-    Time,
-    #[error("this is no duration: give it in milliseconds, or as 5s or 2m")]
-    Duration,
-    #[error("there is no such date or time of day")]
-    OutOfRange,
-    #[error("that date is on another day of the week")]
-    Weekday,
-    #[error("ambiguous: it has no date. Give it as `2026-11-23 14:30` or `today 14:30`")]
-    NoDate,
-    #[error("ambiguous: it has no year of four digits. Give the date as 2026-11-23")]
-    NoYear,
     #[error(
-        "ambiguous: countries differ in the order of day and month. Give the date as 2026-11-23"
+        "invalid time: use a form such as 2026-11-23T03:45:32Z, `2026-11-23 04:45` or `2h ago`"
     )]
+    Time,
+    #[error("invalid duration: use milliseconds, or a unit as in 5s or 2m")]
+    Duration,
+    #[error("no such date or time of day")]
+    OutOfRange,
+    #[error("the day of the week does not match the date")]
+    Weekday,
+    #[error("ambiguous: no date. Use `2026-11-23 14:30` or `today 14:30`")]
+    NoDate,
+    #[error("ambiguous: no four-digit year. Use the form 2026-11-23")]
+    NoYear,
+    #[error("ambiguous order of day and month. Use the form 2026-11-23")]
     DayOrMonth,
-    #[error("ambiguous: the clocks were set back then. Give it as {0} or {1}")]
+    #[error(
+        "ambiguous: this local time occurs twice because the clocks were set back. Use {0} or {1}"
+    )]
     Repeated(String, String),
     #[error(
-        "there was no such time: the clocks were set forward. Give it with its offset, as in \
-         2026-11-23T03:45:32+01:00"
+        "this local time does not exist because the clocks were set forward. Add a UTC offset, as \
+         in 2026-11-23T03:45:32+01:00"
     )]
     Skipped,
     #[error(
-        "{0} is not the time zone of this machine then, and is unknown or ambiguous. Give the \
-         offset, as in 2026-11-23T03:45:32+01:00"
+        "unknown or ambiguous time zone {0}. Use a UTC offset, as in 2026-11-23T03:45:32+01:00"
     )]
     Zone(String),
-    #[error(
-        "ambiguous: seconds since 1970, or a date and an hour? Give it as @{0} or with hyphens"
-    )]
+    #[error("ambiguous: could be a Unix timestamp or YYYYMMDDhh. Use @{0}, or a date with hyphens")]
     SecondsOrDate(String),
     #[error(
-        "this is no valid date, and no plausible number of seconds or milliseconds since 1970. \
-         Give it as 2026-11-23T03:45:32Z"
+        "neither a valid date nor a plausible Unix timestamp in seconds or milliseconds. Use the \
+         form 2026-11-23T03:45:32Z"
     )]
     Implausible,
-    #[error("ambiguous: M may mean minutes or months. Give minutes as 1m, or days as 30d")]
+    #[error("ambiguous: M may mean minutes or months. Use 1m for minutes, or 30d for days")]
     MinutesOrMonths,
-    #[error("ambiguous: the time {0}, or the zxid {1}? Give one of these")]
+    #[error("ambiguous: could be the time {0} or the zxid {1}. Use one of these forms")]
     TimeOrZxid(String, Zxid),
     #[error(
-        "this is no time, and as a decimal number it is the zxid {0}, while the history has zxids \
-         {1} to {2}. A hexadecimal zxid needs 0x"
+        "not a time, and as a decimal zxid ({0}) it is outside the history, {1} to {2}. A \
+         hexadecimal zxid needs 0x"
     )]
     NotInHistory(Zxid, Zxid, Zxid),
 }
@@ -286,40 +285,40 @@ mod tests {
             ("01/12/26, 3:00:00 PM GMT", "order of day and month"),
             ("1/12/26, 3:00 PM GMT", "order of day and month"),
             ("1.12.26, 3:00:00 PM CET", "order of day and month"),
-            ("2026122825", "no valid date"),
-            ("2026123201", "no valid date"),
-            ("202612282500", "no valid date"),
-            ("20261228240000", "no valid date"),
-            ("20261131120000", "no valid date"),
-            ("20261228143000000", "no valid date"),
-            ("1795405532000000", "no valid date"),
-            ("1795491932001", "no valid date"),
-            ("2026-12-28 14:30-15:00", "no time"),
-            ("2026-12-28 14:30+14:01", "no time"),
+            ("2026122825", "neither a valid date"),
+            ("2026123201", "neither a valid date"),
+            ("202612282500", "neither a valid date"),
+            ("20261228240000", "neither a valid date"),
+            ("20261131120000", "neither a valid date"),
+            ("20261228143000000", "neither a valid date"),
+            ("1795405532000000", "neither a valid date"),
+            ("1795491932001", "neither a valid date"),
+            ("2026-12-28 14:30-15:00", "invalid time"),
+            ("2026-12-28 14:30+14:01", "invalid time"),
             ("1M", "minutes or months"),
             ("2 M ago", "minutes or months"),
-            ("23.11.26", "no year"),
-            ("Nov 23 04:45", "no year"),
-            ("14:30", "it has no date"),
-            ("14:30:00", "it has no date"),
-            ("2026112304", "seconds since 1970, or a date"),
+            ("23.11.26", "no four-digit year"),
+            ("Nov 23 04:45", "no four-digit year"),
+            ("14:30", "ambiguous: no date"),
+            ("14:30:00", "ambiguous: no date"),
+            ("2026112304", "a Unix timestamp or YYYYMMDDhh"),
             ("2026-10-25 02:30", "02:30:00.000+02:00 or 2026-10-25T02:30:00.000+01:00"),
             ("2026-03-29 02:30", "set forward"),
-            ("Mon Nov 23 03:45:32 CST 2026", "CST is not the time zone"),
-            ("Tue Nov 23 03:45:32 UTC 2026", "another day of the week"),
+            ("Mon Nov 23 03:45:32 CST 2026", "ambiguous time zone CST"),
+            ("Tue Nov 23 03:45:32 UTC 2026", "day of the week does not match"),
             ("2026-02-30", "no such date"),
             ("2026-11-23T25:00", "no such date"),
             ("2026-11-23 13:00 PM", "no such date"),
-            ("2026-11-23 2026-11-24", "no time"),
-            ("2026-11-23T03:45:32[Europe/Berlin]", "no time"),
-            ("2026-11-23 -05:00", "no time"),
-            ("1 month ago", "no time"),
-            ("+2h", "no time"),
-            ("soon", "no time"),
-            ("2026-11-23 4:45ü", "no time"),
-            ("", "no time"),
-            ("-1", "no time"),
-            ("99999999999999999d ago", "no time"),
+            ("2026-11-23 2026-11-24", "invalid time"),
+            ("2026-11-23T03:45:32[Europe/Berlin]", "invalid time"),
+            ("2026-11-23 -05:00", "invalid time"),
+            ("1 month ago", "invalid time"),
+            ("+2h", "invalid time"),
+            ("soon", "invalid time"),
+            ("2026-11-23 4:45ü", "invalid time"),
+            ("", "invalid time"),
+            ("-1", "invalid time"),
+            ("99999999999999999d ago", "invalid time"),
         ] {
             let error = in_ensemble(text).expect_err(text);
             assert!(error.to_string().contains(cause), "{text}: {error}");
@@ -341,12 +340,12 @@ mod tests {
         assert_eq!(read("10", Zxid(1), Zxid(9)), Ok(Bound::Zxid(Zxid(10))));
         assert_eq!(read("20261123", Zxid(1), Zxid(9)), in_ensemble("2026-11-23"));
         for (text, first, last, cause) in [
-            ("2026", Zxid(1), Zxid(9), "the history has zxids 0x1 to 0x9"),
-            ("20261332", Zxid(1), Zxid(9), "the history has zxids"),
+            ("2026", Zxid(1), Zxid(9), "outside the history, 0x1 to 0x9"),
+            ("20261332", Zxid(1), Zxid(9), "outside the history,"),
             ("100000005", Zxid::new(1, 1), Zxid::new(1, 9), "needs 0x"),
-            ("20261123", Zxid(1), Zxid(30_000_000), "00:00:00.000+01:00, or the zxid 0x135"),
+            ("20261123", Zxid(1), Zxid(30_000_000), "00:00:00.000+01:00 or the zxid 0x135"),
             ("1795405532000", Zxid(1), Zxid::new(500, 1), "or the zxid"),
-            ("0x-1", Zxid(1), Zxid(9), "no zxid"),
+            ("0x-1", Zxid(1), Zxid(9), "invalid zxid"),
         ] {
             let error = read(text, first, last).expect_err(text).to_string();
             assert!(error.contains(cause), "{text}: {error}");

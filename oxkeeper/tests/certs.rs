@@ -75,9 +75,9 @@ fn a_renewal_keeps_the_authority_and_the_mode_of_the_file() {
 fn wrong_names_are_refused_before_anything_is_written() {
     let directory = TemporaryDirectory::new();
     for (arguments, message) in [
-        (&["--member", "zk1:2888"][..], "without a port"),
-        (&["--member", "zk1,"], "no host name"),
-        (&["--member", "../zk1"], "no host name"),
+        (&["--member", "zk1:2888"][..], "do not include a port"),
+        (&["--member", "zk1,"], "invalid hostname"),
+        (&["--member", "../zk1"], "invalid hostname"),
         (&["--client", "a/b"], "ASCII letters"),
         (&["--client", "a,b"], "repeat --client"),
         (&["--client", "a", "--client", "a"], "given twice"),
@@ -96,7 +96,7 @@ fn an_authority_is_never_replaced() {
     make(&other.path, &[]);
     let authority = certificate(&one.path.join("ca.pem"));
     fs::copy(other.path.join("ca.key"), one.path.join("ca.key")).expect("a copy");
-    assert!(refusal(&one.path, &[]).contains("not a pair"));
+    assert!(refusal(&one.path, &[]).contains("not a matching pair"));
     fs::remove_file(one.path.join("ca.key")).expect("our file");
     assert!(refusal(&one.path, &[]).contains("one of them is missing"));
     assert_eq!(certificate(&one.path.join("ca.pem")), authority);

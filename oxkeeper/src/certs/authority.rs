@@ -1,5 +1,5 @@
-//! Makes an authority and its certificates, as PEM text. All keys are on the curve P-256, which
-//! every TLS library of ZooKeeper's clients has.
+//! Generates a CA and issues certificates in PEM format. All keys use the P-256 curve, which the
+//! TLS libraries of all ZooKeeper clients support.
 
 use rcgen::string::Ia5String;
 use rcgen::{
@@ -11,19 +11,19 @@ use std::time::Duration;
 
 pub const SECONDS_PER_DAY: i64 = 86_400;
 
-/// A certificate begins this much before it is made, for machines whose clocks are behind.
+/// Certificates are backdated by this much, to tolerate clock skew.
 const BACKDATED_SECONDS: i64 = 3600;
 
 /// Why no certificate was made.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The key or the certificate of an authority is not one that was made here.
-    #[error("they are not a pair that `oxkeeper certs` has made")]
+    /// The CA key and certificate do not match, or come from another tool.
+    #[error("they are not a matching pair created by `oxkeeper certs`")]
     Foreign,
-    /// A name cannot stand in a certificate.
-    #[error("{0:?} cannot stand in a certificate")]
+    /// A name cannot be encoded in a certificate.
+    #[error("invalid name for a certificate: {0:?}")]
     Name(String),
-    #[error("no certificate can be made: {0}")]
+    #[error("cannot generate the certificate: {0}")]
     Library(#[from] rcgen::Error),
 }
 
@@ -49,12 +49,12 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate.
     pub pem: String,
-    /// When its certificate ends, in seconds since 1970.
+    /// When its certificate expires, in seconds since 1970.
     pub ends: i64,
 }
 
 impl Authority {
-    /// Makes an authority with a new key. Times are in seconds since 1970.
+    /// Creates a CA with a new key. Times are in seconds since 1970.
     pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let params = with_life(own_params(&key), now, ends);
@@ -62,7 +62,7 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), pem, ends })
     }
 
-    /// Takes up an authority that [`Self::new`] has made.
+    /// Loads a CA that [`Self::new`] created.
     pub fn read(pem: String, key_pem: &str) -> Result<Self, Error> {
         let key = KeyPair::from_pem(key_pem).map_err(|_| Error::Foreign)?;
         let store = oxkeeper_keystore::read(pem.as_bytes(), "", None);
@@ -89,9 +89,9 @@ impl Authority {
                 params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
                 holder.name.as_str()
             }
-            // Members trust this authority for their links, too, and tell a member from a client by
-            // its host name. Without an alternative DNS name the common name would count as one, so
-            // a client that is called like its machine could join the ensemble.
+            // Servers also trust this CA for quorum connections, where only hostname verification
+            // tells a server from a client. Without a DNS SAN, the common name would be matched
+            // instead, so a client named after its host could join the ensemble.
             Role::Client => "client.invalid",
         };
         let names =
@@ -102,8 +102,8 @@ impl Authority {
     }
 }
 
-/// Returns the name of the authority with this key. Since it follows from the key, authorities of
-/// different ensembles can share a trust store, and a later run needs only the key to issue more.
+/// Derives the CA's name from its key, so that the CAs of several ensembles can share a trust
+/// store. Existing CAs are recognised by this name, so its format must not change.
 fn name_of(key: &KeyPair) -> String {
     let identifier = CertificateParams::default().key_identifier(key);
     let digits: Vec<String> = identifier.iter().take(8).map(|byte| format!("{byte:02x}")).collect();

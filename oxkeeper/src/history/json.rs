@@ -1,6 +1,6 @@
-//! Prints findings as JSON, a line for each. The member `type` tells them apart. As in `cli
-//! --json`, zxids and sessions are hexadecimal text, and times are there both as text and as
-//! numbers.
+//! The output of `oxkeeper history --json`: one object per line, tagged by its `type` field. As in
+//! `cli --json`, zxids and session ids are hexadecimal strings, and times appear both as text and
+//! in milliseconds.
 
 use super::{Printer, masked};
 use crate::calendar::Local;

@@ -1,5 +1,6 @@
-//! `oxkeeper history`: turns the options into a question to `oxkeeper-history`, and prints the
-//! answer.
+//! `oxkeeper history`: lists past changes to znodes and sessions, or exports a subtree as of a
+//! point in time. This module parses the options and prints the results; `oxkeeper-history` reads
+//! the logs and snapshots.
 
 mod json;
 mod place;
@@ -21,10 +22,10 @@ use place::Place;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 
-/// Prints a list of findings. Everything that clients have chosen is escaped, also in a pipe, which
-/// usually ends on a terminal.
+/// Prints search results. Client-supplied text is escaped even in a pipe, which usually leads to a
+/// terminal.
 trait Printer {
-    /// Says from when on the history is known.
+    /// Reports where the retained history starts.
     fn begin(&mut self, first: Option<Moment>) -> io::Result<()>;
     fn entry(&mut self, entry: &Entry) -> io::Result<()>;
     /// Says something of the list as a whole.
@@ -45,7 +46,7 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     // A shell's completion, or habit, adds the slash.
     let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(path);
     path::validate(path).map_err(|error| {
-        Failure::usage(format!("{} is no path of a znode: {error}", text::one_line(path)))
+        Failure::usage(format!("Invalid znode path {}: {error}", text::one_line(path)))
     })?;
     let place = Place::find(matches)?;
     let progress = &Progress::bytes("Searching");
@@ -85,7 +86,7 @@ impl Question<'_> {
         })
     }
 
-    /// Adds to a cause what the files have, and where else to look.
+    /// Builds an error that also says where the history starts and where else to look.
     fn failure(&self, cause: &str) -> Failure {
         let known = text::beginning(self.first, &self.local);
         let lines = [format!("{cause}."), known].into_iter().chain(self.place.hints(&self.history));
@@ -163,25 +164,26 @@ impl Question<'_> {
             let open_in = self.history.last_snapshot_with(session);
             match open_in.map_err(|error| self.failure(&error.to_string()))? {
                 Some(zxid) => remarks.push(format!(
-                    "The session was open at zxid {zxid}, and has no transaction in the logs that \
-                     were read."
+                    "The session was open at zxid {zxid}, but has no transactions in the searched \
+                     logs."
                 )),
                 None => return Err(self.failure(&unknown_session(session, query))),
             }
         }
         if query.since.is_some_and(|since| self.is_before_logs(since)) {
-            remarks.push("--since is before the history in these files.".to_owned());
+            remarks
+                .push("--since is earlier than the oldest transaction in these files.".to_owned());
         }
         remarks.extend(newest.and_then(|zxid| self.doubt(zxid)));
         let unread = self.history.unread_notes().iter();
-        remarks.extend(unread.map(|why| format!("The notes on sessions cannot be read in {why}.")));
+        remarks.extend(unread.map(|why| format!("Cannot read the session records in {why}.")));
         for remark in remarks.into_iter().chain(self.place.hints(&self.history)) {
             printer.remark(&remark)?;
         }
         printer.end(searched.last, events)?;
         damage.map_or(Ok(()), |damage| {
             Err(Failure::unexpected(format!(
-                "The list is incomplete. {damage}. Another member or a backup may have the rest."
+                "The list is incomplete. {damage}. Another server or a backup may have the rest."
             )))
         })
     }
@@ -197,8 +199,8 @@ impl Question<'_> {
     fn doubt(&self, zxid: Zxid) -> Option<String> {
         (!self.history.is_committed(zxid)).then(|| {
             format!(
-                "These files do not prove yet that zxid {zxid} was committed. If this member was \
-                 cut off or has crashed, its last transactions may never have taken effect."
+                "Cannot confirm from these files that zxid {zxid} was committed. If this server \
+                 was partitioned or crashed, its last transactions may never have taken effect."
             )
         })
     }
@@ -217,9 +219,9 @@ impl Question<'_> {
         }
         let root = self.path;
         let past = self.history.export(root, point).map_err(|error| match error {
-            Error::NoNode(..) => {
-                self.failure(&format!("{error}. Without --export you see when it came and went"))
-            }
+            Error::NoNode(..) => self.failure(&format!(
+                "{error}. Run without --export to see when it was created and deleted"
+            )),
             error => self.failure(&error.to_string()),
         })?;
         self.progress.finish();
@@ -261,14 +263,14 @@ impl Question<'_> {
 
         let time = past.time_ms.map_or(String::new(), |ms| format!(" ({})", self.local.iso(ms)));
         let mut remarks = vec![format!(
-            "Exported {count} znodes of {root} as they were after zxid {}{time}, and left out \
-             {left_out} ephemeral ones.",
+            "Exported {count} znodes of {root} as of zxid {}{time}; skipped {left_out} ephemeral \
+             znodes.",
             past.zxid
         )];
         remarks.extend(past.misfit.map(|zxid| {
             format!(
-                "The transaction {zxid} does not fit the znodes before it, so a log is probably \
-                 missing. Compare with another member or a backup."
+                "Transaction {zxid} is inconsistent with the preceding state; a log is probably \
+                 missing. Compare with another server or a backup."
             )
         }));
         remarks.extend(self.doubt(past.zxid).into_iter().chain(self.place.hints(&self.history)));
@@ -284,16 +286,15 @@ impl Question<'_> {
 fn unknown_session(session: SessionId, query: &Query) -> String {
     let has_range = query.since.is_some() || query.until.is_some();
     format!(
-        "The session {session} is unknown{}: it has no transaction, and no snapshot or note has \
-         it. It may have ended before the history begins, or be a local session or one of another \
-         ensemble",
+        "Session {session} not found{}: it appears in no transaction, snapshot or session record. \
+         It may predate the retained history, be a local session, or belong to another ensemble",
         if has_range { " in that range" } else { "" }
     )
 }
 
 fn parse_session(given: &str) -> Result<SessionId, Failure> {
     given.parse().map_err(|_| {
-        Failure::usage(format!("{given} is no session id: give it as 0x100001234560000"))
+        Failure::usage(format!("Invalid session id {given}: use the form 0x100001234560000"))
     })
 }
 

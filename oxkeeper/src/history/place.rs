@@ -1,4 +1,5 @@
-//! Finds the logs and snapshots that the options name, and other histories near them.
+//! Locates the logs and snapshots for `oxkeeper history` from its options. Also suggests other
+//! sources: logs that a restore or a sync with the leader has set aside.
 
 use crate::commands::directories_of;
 use clap::ArgMatches;
@@ -41,7 +42,7 @@ impl Place {
         Ok(Self { source, directories })
     }
 
-    /// Words an error of the directories.
+    /// Converts an error from opening the directories.
     pub fn failure(&self, error: &Error) -> Failure {
         match (error, &self.source.aside) {
             (Error::Empty(_), Some(label)) => no_such_label(label),
@@ -70,8 +71,8 @@ impl Place {
             Some(Mismatch::Missing { .. }) if has_logs => return Ok(()),
             Some(Mismatch::Old { .. }) => "Restore again with --config or --log-dir",
             Some(Mismatch::Missing { .. } | Mismatch::Empty { .. }) => {
-                "Is the disk of dataLogDir mounted? Name that directory with --log-dir, or the \
-                 server's zoo.cfg with --config"
+                "Check that dataLogDir is mounted. Pass it with --log-dir, or pass the server's \
+                 zoo.cfg with --config"
             }
         };
         Err(Failure::unexpected(format!("{} {advice}", mismatch.expect("matched above"))))
@@ -82,7 +83,7 @@ impl Place {
         let mut hints = Vec::new();
         if !history.has_logs() && self.directories.data == self.directories.log {
             hints.push(format!(
-                "{} has no transaction log. If the server has a dataLogDir, name it with \
+                "{} has no transaction log. If the server has a dataLogDir, pass it with \
                  --log-dir, or its zoo.cfg with --config.",
                 self.source.logs.display()
             ));
@@ -93,16 +94,17 @@ impl Place {
         let backups = earlier::directories(&self.directories.data).into_iter();
         let options = options.chain(backups.map(|path| format!("--from {}", path.display())));
         hints.extend(options.map(|option| {
-            format!("A restore or a leader has replaced an earlier history. {option} reads it.")
+            format!(
+                "An earlier history was replaced by a restore or a sync with the leader. Read it \
+                 with {option}"
+            )
         }));
         hints
     }
 }
 
 fn no_such_label(label: &str) -> Failure {
-    Failure::usage(format!(
-        "No logs were set aside as {label}. Without --aside, the labels are listed"
-    ))
+    Failure::usage(format!("Unknown --aside label {label}. Run without --aside to list the labels"))
 }
 
 /// Checks a directory, and takes its `version-2` for the directory itself.
@@ -110,7 +112,7 @@ fn above_version(given: &Path) -> Result<PathBuf, Failure> {
     let metadata = fs::metadata(given).map_err(|error| Failure::of_file(given, &error))?;
     if !metadata.is_dir() {
         return Err(Failure::usage(format!(
-            "{} is a file. Name a dataDir or a backup, or a zoo.cfg with --config",
+            "{} is a file. Pass a dataDir or a backup directory, or a zoo.cfg with --config",
             given.display()
         )));
     }
@@ -126,7 +128,7 @@ fn files_of(directory: &Path) -> PathBuf {
 }
 
 /// Adds the dataLogDir that the server of a dataDir has recorded. In a copy of a dataDir the record
-/// names the logs of the original, which may have gone another way since.
+/// names the logs of the original, which may have diverged since.
 fn with_recorded_logs(named: Directories) -> Directories {
     let record = LogDirectory::new(&RealDisk::shared(), &named).unnamed().ok().flatten();
     let is_original = |recorded: &Directories| {

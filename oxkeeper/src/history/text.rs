@@ -1,5 +1,5 @@
-//! Prints findings as a table. A row begins with its time, and values are indented below it, so
-//! that no data can pass for a row.
+//! The table output of `oxkeeper history`. Rows start with a timestamp and znode data is indented,
+//! so that data cannot be mistaken for a row.
 
 use super::{Printer, masked};
 use crate::calendar::Local;
@@ -110,7 +110,7 @@ impl<'a, W: Write> Table<'a, W> {
             (Action::SetAcl { .. }, Some(after)) => {
                 match &before.acl {
                     Some(acl) => self.lines('-', &acl_text(acl)),
-                    None => self.lines('?', "the ACL before is not in these files"),
+                    None => self.lines('?', "the previous ACL is not in these files"),
                 }?;
                 return after.acl.iter().try_for_each(|acl| self.lines('+', &acl_text(acl)));
             }
@@ -119,15 +119,11 @@ impl<'a, W: Write> Table<'a, W> {
             (_, None) => &Data::Null,
         };
         let (Some(old), Some(new)) = (before.data.bytes(), after.bytes()) else {
-            self.lines('?', "the value before is not in these files")?;
+            self.lines('?', "the previous value is not in these files")?;
             return self.data('+', after);
         };
         if old == new {
-            return if event.size.is_some() {
-                self.lines('=', "the same as before")
-            } else {
-                Ok(())
-            };
+            return if event.size.is_some() { self.lines('=', "unchanged") } else { Ok(()) };
         }
         let Some(lines) = difference(old, new) else {
             return self.data('-', &before.data).and_then(|()| self.data('+', after));
@@ -143,7 +139,7 @@ impl<'a, W: Write> Table<'a, W> {
             };
             self.lines(sign, text)?;
             if shows_ends && !old.is_empty() && !text.ends_with('\n') {
-                self.lines('\\', "no line end")?;
+                self.lines('\\', "no trailing newline")?;
             }
         }
         Ok(())
@@ -202,7 +198,7 @@ impl<W: Write> Printer for Table<'_, W> {
 
     fn end(&mut self, last: Option<Moment>, events: u64) -> io::Result<()> {
         let found = match events {
-            0 => "No change".to_owned(),
+            0 => "No changes".to_owned(),
             1 => "1 change".to_owned(),
             _ => format!("{events} changes"),
         };
@@ -211,10 +207,10 @@ impl<W: Write> Printer for Table<'_, W> {
     }
 }
 
-/// Says from when on the history is known.
+/// Reports where the retained history starts.
 pub fn beginning(first: Option<Moment>, local: &Local) -> String {
-    first.map_or("No history is known: the logs have no transaction.".to_owned(), |first| {
-        format!("The history is known from zxid {} ({}) on.", first.zxid, local.iso(first.time_ms))
+    first.map_or("No history available: the logs contain no transactions.".to_owned(), |first| {
+        format!("History starts at zxid {} ({}).", first.zxid, local.iso(first.time_ms))
     })
 }
 
@@ -240,7 +236,7 @@ fn remarks(event: &Event) -> String {
         Action::SetAcl { .. } => {
             event.after.iter().flat_map(|after| &after.acl).map(|acl| acl_text(acl)).collect()
         }
-        Action::Reap => "an empty container, or its time to live was over".to_owned(),
+        Action::Reap => "empty container or expired TTL".to_owned(),
         Action::DeleteWithSession(how) => format!("ephemeral, its session {}", short_ending(how)),
         Action::Open { timeout_ms } => format!("opened, timeout {timeout_ms} ms"),
         Action::End(how) => ending(how),
@@ -261,9 +257,9 @@ fn identities(client: &Client) -> Option<String> {
 fn ending(how: &Ending) -> String {
     match how {
         Ending::Closed => "closed by its client".to_owned(),
-        Ending::Expired => "expired: its client was silent for the timeout".to_owned(),
-        Ending::Operator(name) if name.is_empty() => "ended by an operator".to_owned(),
-        Ending::Operator(name) => format!("ended by the operator {name}"),
+        Ending::Expired => "expired: no heartbeat within the session timeout".to_owned(),
+        Ending::Operator(name) if name.is_empty() => "closed by an operator".to_owned(),
+        Ending::Operator(name) => format!("closed by operator {name}"),
     }
 }
 
@@ -271,7 +267,7 @@ fn short_ending(how: &Ending) -> &'static str {
     match how {
         Ending::Closed => "was closed",
         Ending::Expired => "expired",
-        Ending::Operator(_) => "was ended by an operator",
+        Ending::Operator(_) => "was closed by an operator",
     }
 }
 

@@ -30,7 +30,7 @@ pub fn of_lists(ours: &Config, theirs: &Config) -> Vec<Difference> {
             _ => None,
         };
         let text = format!(
-            "server.{sid} is {} there, and {} in this configuration",
+            "server.{sid} is {} on that server, but {} in this configuration",
             shown(there),
             shown(here)
         );
@@ -54,7 +54,7 @@ pub fn of_own_line(ours: &Config, sid: Sid, conf: &BTreeMap<String, String>) -> 
     ];
     let difference = |(key, here): (&str, String)| {
         let there = conf.get(key).filter(|there| **there != here)?;
-        Some(format!("{key} is {there} there, and {here} in this configuration").into())
+        Some(format!("{key} is {there} on that server, but {here} in this configuration").into())
     };
     expected.into_iter().filter_map(difference).collect()
 }
@@ -106,10 +106,11 @@ mod tests {
         assert_eq!(
             compare("server.1=a:2888:3888:observer\nserver.3=c:1:2:participant\nversion=100000002"),
             [
-                "server.1 is a:2888:3888:observer there, and a:2888:3888:participant in this \
+                "server.1 is a:2888:3888:observer on that server, but a:2888:3888:participant in \
+                 this configuration",
+                "server.2 is absent on that server, but b:2888:3888:participant in this \
                  configuration",
-                "server.2 is absent there, and b:2888:3888:participant in this configuration",
-                "server.3 is c:1:2:participant there, and absent in this configuration",
+                "server.3 is c:1:2:participant on that server, but absent in this configuration",
             ]
         );
     }
@@ -126,7 +127,7 @@ mod tests {
         assert_eq!(texts(of_own_line(&ours(), Sid(2), &conf)), [""; 0]);
         assert_eq!(
             texts(of_own_line(&ours(), Sid(1), &conf)),
-            ["serverId is 2 there, and 1 in this configuration"]
+            ["serverId is 2 on that server, but 1 in this configuration"]
         );
     }
 }

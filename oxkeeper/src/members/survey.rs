@@ -58,7 +58,7 @@ pub fn ask(member: &Member, client_port: Option<u16>) -> Result<Seen, Silence> {
         version: version(&srvr).to_owned(),
         mode: field("Mode"),
         zxid: field("Zxid"),
-        config: Err("it serves nobody".to_owned()),
+        config: Err("it is not serving".to_owned()),
         options: BTreeMap::new(),
         figures: BTreeMap::new(),
     };
@@ -79,7 +79,7 @@ fn silence(member: &MemberAddress, failure: &str) -> Silence {
     let state = if may_run {
         "is open: check its client port"
     } else {
-        "is closed, too: it is down, or cannot be reached from here"
+        "is also closed: the server is down or unreachable from this host"
     };
     Silence {
         reason: format!("{failure}; its election port {} {state}", member.election()),
@@ -130,7 +130,7 @@ fn read_config_znode(address: &str, timeout: Duration) -> Result<Config, String>
     };
     let session = ZooKeeper::connect(address, SESSION_TIMEOUT_MS).map_err(failed)?;
     if !session.wait_connected(timeout).is_connected() {
-        return Err(format!("it opens no session within {} ms", timeout.as_millis()));
+        return Err(format!("cannot open a session within {} ms", timeout.as_millis()));
     }
     let read = session.get_config(false);
     session.close();

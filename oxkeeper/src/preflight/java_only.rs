@@ -1,6 +1,6 @@
-//! Finds what a ZooKeeper server gets from its JVM, and so loses in an exchange: agents, JMX ports
-//! and the user's own classes. None of it keeps Oxkeeper from starting. Classes that do, such as an
-//! `authProvider`, are refused when the configuration is read.
+//! Warns about JVM features that a migration to Oxkeeper loses: agents, JMX ports and custom
+//! classes. None of them prevents startup. Classes that do, such as a custom `authProvider`, are
+//! rejected when the configuration is loaded.
 
 use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS};
 use oxkeeper_config::table::{self, Status};
@@ -28,21 +28,21 @@ const OTHER_VARIABLES: &[&str] = &["JMXPORT", "JMX_PORT", "ZOOMAIN"];
 
 const OF_ZOOKEEPER: &str = "org.apache.zookeeper.";
 const NO_AGENT: &str = "there is no JVM to load the agent";
-const NO_EXPORTER: &str = "there is no JVM to load the agent, and nothing will answer on its port. \
-                           Scrape /metrics (docs/operations.md), or let the exporter read the JMX \
-                           bridge (docs/tools.md)";
-const NO_JMX: &str = "nothing will answer on the JMX port. The JMX bridge offers the beans \
-                      (docs/tools.md)";
-const NO_CLASS: &str = "Java classes cannot be loaded, and the server runs without this one";
+const NO_EXPORTER: &str = "there is no JVM to load the agent, and its port will be closed. Scrape \
+                           /metrics (docs/operate/monitor.md), or let the exporter read the JMX \
+                           bridge (docs/reference/tools.md)";
+const NO_JMX: &str =
+    "the JMX port will be closed. Use the JMX bridge for the MBeans (docs/reference/tools.md)";
+const NO_CLASS: &str = "Java classes cannot be loaded; the server runs without it";
 const NO_JVM: &str = "there is no JVM";
 
-/// Words that configure a JVM, and where they were found.
+/// JVM arguments, and where they were found.
 struct Source {
     origin: String,
     words: Vec<String>,
 }
 
-/// Returns a warning for each thing that is dropped. `definitions` are the `-D` words of the
+/// Returns a warning for each JVM feature that is lost. `definitions` are the `-D` flags of the
 /// command line, without `-D`.
 pub fn warnings(zoo_cfg: &Path, definitions: &[String]) -> Vec<String> {
     let mut sources = vec![Source {
@@ -65,7 +65,7 @@ fn judge(sources: &[Source]) -> Vec<String> {
     for Source { origin, words } in sources {
         for (what, why) in words.iter().filter_map(|word| dropped(word)) {
             if !seen.contains(&what) {
-                warnings.push(format!("{origin}: {what} is dropped: {why}"));
+                warnings.push(format!("{origin}: {what} is ignored: {why}"));
                 seen.push(what);
             }
         }
@@ -73,7 +73,7 @@ fn judge(sources: &[Source]) -> Vec<String> {
     warnings
 }
 
-/// Returns what to call a word and the consequence, if the word gives a JVM something that is lost.
+/// If an argument enables a JVM-only feature, returns its display name and the consequence.
 fn dropped(word: &str) -> Option<(String, &'static str)> {
     // The options of an agent follow the `=`. They are not shown, since they may have a password.
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
@@ -224,8 +224,8 @@ mod tests {
             _ => None,
         };
         let expected = [
-            format!("JVMFLAGS: -javaagent:/a.jar is dropped: {NO_AGENT}"),
-            format!("environment: JMXPORT=9999 is dropped: {NO_JMX}"),
+            format!("JVMFLAGS: -javaagent:/a.jar is ignored: {NO_AGENT}"),
+            format!("environment: JMXPORT=9999 is ignored: {NO_JMX}"),
         ];
         assert_eq!(judge(&of_environment(variable)), expected);
     }
@@ -248,8 +248,8 @@ mod tests {
             directory: directory.path().to_owned(),
         });
         let expected = [
-            format!("the running server (process 7): -javaagent:/ours.jar is dropped: {NO_AGENT}"),
-            format!("the running server (process 7): ZOOMAIN=a.Main is dropped: {NO_CLASS}"),
+            format!("the running server (process 7): -javaagent:/ours.jar is ignored: {NO_AGENT}"),
+            format!("the running server (process 7): ZOOMAIN=a.Main is ignored: {NO_CLASS}"),
         ];
         assert_eq!(judge(&of_running_servers(processes.into_iter(), &zoo_cfg)), expected);
     }

@@ -1,4 +1,5 @@
-//! Looks in the files of a server for the znodes of a tree that was copied from ClickHouse Keeper.
+//! Checks the snapshot and logs for `/keeper` znodes copied from ClickHouse Keeper, which make
+//! ClickHouse hang.
 
 use oxkeeper_history::{Budget, History, Point, Source};
 use oxkeeper_monitor::health::keeper::{self, MARKS, REMEDY};

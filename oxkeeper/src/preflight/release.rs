@@ -1,4 +1,5 @@
-//! The release of a running ZooKeeper server, and what is known against migrating from it.
+//! Parses the version of a running ZooKeeper server, and lists the known risks of migrating from
+//! it.
 
 use oxkeeper_config::ZooKeeperVersion;
 use std::fmt;
@@ -31,7 +32,7 @@ impl Release {
     pub fn caveat(self) -> Option<&'static str> {
         match self {
             Self(3, 9, 3) => Some(
-                "which may drop committed transactions if it leads after it has caught up \
+                "which may drop committed transactions if it becomes leader after a sync \
                  (ZOOKEEPER-4925): replace or upgrade it first, and restart it before the leader \
                  is stopped",
             ),

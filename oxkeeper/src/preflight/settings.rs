@@ -1,5 +1,5 @@
-//! The settings that a configuration needs because an older ZooKeeper runs with it:
-//! `oxkeeper.compatibleWith`, and those that keep a default which has changed since that release.
+//! Recommends settings for migrating from an older ZooKeeper: `oxkeeper.compatibleWith`, and
+//! options that preserve a default which has changed since that release.
 
 use super::Report;
 use super::release::Release;
@@ -31,7 +31,7 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
     ChangedDefault {
         releases: Release(3, 4, 0)..Release(3, 4, 10),
         line: "4lw.commands.whitelist=*",
-        reason: "answers all four-letter commands, and Oxkeeper only srvr and hlth. Monitoring \
+        reason: "allows all four-letter commands, but Oxkeeper only srvr and hlth. Monitoring \
                  usually needs ruok, stat and mntr",
         is_settled: |config| is_set(config, "4lw.commands.whitelist"),
     },
@@ -39,13 +39,13 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         releases: Release(3, 4, 10)..Release(3, 5, 0),
         line: "4lw.commands.whitelist=conf,cons,crst,dump,envi,gtmk,isro,mntr,ruok,srst,srvr,stat,\
                stmk,wchs",
-        reason: "answers these four-letter commands by default, and Oxkeeper only srvr and hlth",
+        reason: "allows these four-letter commands by default, but Oxkeeper only srvr and hlth",
         is_settled: |config| is_set(config, "4lw.commands.whitelist"),
     },
     ChangedDefault {
         releases: Release(3, 4, 0)..Release(3, 5, 0),
         line: "admin.enableServer=false",
-        reason: "has no AdminServer, and Oxkeeper opens one on port 8080, which Ambari, Spark or \
+        reason: "has no AdminServer, but Oxkeeper opens one on port 8080, which Ambari, Spark or \
                  HBase REST may need. To use it, set admin.serverPort instead",
         is_settled: |config| {
             is_set(config, "admin.enableServer") || is_set(config, "admin.serverPort")
@@ -54,13 +54,15 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
     ChangedDefault {
         releases: Release(3, 5, 0)..Release(3, 9, 0),
         line: "admin.snapshot.enabled=false",
-        reason: "has no AdminServer command that downloads all data, and Oxkeeper has",
+        reason: "has no AdminServer command that downloads all data, but Oxkeeper enables one by \
+                 default",
         is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.snapshot.enabled"),
     },
     ChangedDefault {
         releases: Release(3, 5, 0)..Release(3, 9, 0),
         line: "admin.restore.enabled=false",
-        reason: "has no AdminServer command that replaces all data, and Oxkeeper has",
+        reason: "has no AdminServer command that replaces all data, but Oxkeeper enables one by \
+                 default",
         is_settled: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
     },
 ];
@@ -94,7 +96,7 @@ fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
     let ignored = options_in_use(config).filter(|(_, since)| release < *since).map(|(name, since)| {
         format!(
             "remove {name}: ZooKeeper ignores it before {since} unless your vendor has added it, \
-             so it would take effect on this member only"
+             so it would take effect on this server only"
         )
     });
     let is_too_strict = config.compatible_with == Some(ZooKeeperVersion::V3_4)
@@ -102,8 +104,8 @@ fn warnings(config: &ServerConfig, release: Release) -> Vec<String> {
         && release >= Release(3, 5, 0);
     let too_strict = is_too_strict.then(|| {
         format!(
-            "oxkeeper.compatibleWith=3.4 is older than ZooKeeper {release}, whose clients would get \
-             Unimplemented for create2 under an Oxkeeper leader: name the version that runs"
+            "oxkeeper.compatibleWith=3.4 is older than ZooKeeper {release}, whose clients would \
+             get Unimplemented for create2 under an Oxkeeper leader: set it to the running version"
         )
     });
     let is_unheard = release < Release(3, 5, 0)

@@ -79,7 +79,9 @@ fn addresses(
 ) -> Vec<Found> {
     if members.is_empty() {
         let server = joined(&asked.0, asked.1);
-        problems.push(format!("{server} does not list its members. Name all servers"));
+        problems.push(format!(
+            "{server} does not report its ensemble members. List all servers explicitly"
+        ));
     }
     let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     let is_loopback = |host: &str| resolve(host).first().is_some_and(IpAddr::is_loopback);
@@ -100,8 +102,8 @@ fn addresses(
     for (&id, line) in members {
         let mut not_found = |cause: String| {
             let remedy = match line.client {
-                Some(_) => "Name",
-                None => "End its line with ;PORT, or name",
+                Some(_) => "List",
+                None => "Append ;PORT to its server.N line, or list",
             };
             problems.push(format!(
                 "server.{id} was not found: {cause}. {remedy} all servers without --cluster"
@@ -122,7 +124,8 @@ fn addresses(
             None if !shares_host(line) => (reachable(&line.host), asked.1),
             None => {
                 not_found(format!(
-                    "it shares the host {} with another member, and its line has no client port",
+                    "it shares the host {} with another server, and its server.N line has no \
+                     client port",
                     line.host
                 ));
                 continue;

@@ -1,9 +1,9 @@
-//! Finds servers that should be one ensemble and are not: one lists another as a member, and that
-//! one runs standalone or has a different leader.
+//! Detects a split brain: one server lists another as a member, but that one runs standalone or has
+//! a different leader.
 //!
-//! The hard part is to recognise an asked server in another one's `server.N` lines. Equal text is
-//! not enough, since unrelated ensembles in containers all call their members `zoo1` to `zoo3`. So
-//! hosts are compared by address, and nothing is reported where the evidence is ambiguous.
+//! The difficulty is matching a queried server to another's `server.N` lines. Names are not enough,
+//! because unrelated container ensembles all use `zoo1` to `zoo3`. Hosts are therefore compared by
+//! address, and ambiguous cases are not reported.
 
 use super::view::{Listed, Role, View};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use std::net::IpAddr;
 pub enum Conflict {
     /// `lister` has the standalone `server` as a member.
     Standalone { lister: String, server: String },
-    /// `server` is standalone on a member's files, and `other` does not tell whether it is its.
+    /// `server` runs standalone on a member's data, and `other` does not report its members.
     MemberFiles { other: String, server: String },
     /// `lister` has `server` as a member. `leaders` are the ids of their leaders, as far as known.
     Leaders { lister: String, server: String, leaders: [BTreeSet<i64>; 2] },
@@ -28,7 +28,11 @@ impl fmt::Display for Conflict {
                 write!(formatter, "{server} runs standalone, but {lister} lists it as a member")?;
             }
             Self::MemberFiles { other, server } => {
-                write!(formatter, "{server} runs standalone on a member's files, beside {other}")?;
+                write!(
+                    formatter,
+                    "{server} runs standalone on an ensemble member's data while {other} is also \
+                     serving"
+                )?;
             }
             Self::Leaders { lister, server, leaders: [first, second] } => {
                 write!(
@@ -42,7 +46,7 @@ impl fmt::Display for Conflict {
                 }
             }
         }
-        write!(formatter, ": stop one side (docs/troubleshooting.md#split-brain)")
+        write!(formatter, ": stop one side (docs/runbooks/split-brain.md)")
     }
 }
 

@@ -1,5 +1,6 @@
-//! What one serving server knows of its ensemble. Oxkeeper tells all of it in `hlth`. ZooKeeper
-//! tells its members and its id only if asked further, and a follower never tells its leader.
+//! One server's view of its ensemble (role, id, leader and members), for split-brain detection.
+//! Oxkeeper reports all of it in `hlth`. ZooKeeper needs extra queries for its id and members, and
+//! its followers never report their leader.
 
 use crate::members::survey;
 use crate::words;
