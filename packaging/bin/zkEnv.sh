@@ -46,6 +46,6 @@ if [ -z "$OXKEEPER" ]; then
   done
 fi
 if [ ! -x "$OXKEEPER" ]; then
-  echo "Error: the program oxkeeper is neither beside this script nor in PATH; set OXKEEPER to it." 1>&2
+  echo "Error: oxkeeper not found next to this script or in PATH; set OXKEEPER to its path." 1>&2
   exit 1
 fi

@@ -30,7 +30,7 @@ if [ -z "$JMXDISABLE" ] || [ "$JMXDISABLE" = "false" ]; then
     if [ -n "$JMXHOSTNAME" ]; then
       echo "ZooKeeper remote JMX Hostname set to $JMXHOSTNAME" >&2
     fi
-    echo "oxkeeper: there is no JMX here, and JMXPORT has no effect; packaging/jmx/ZooKeeperJmx.java offers the beans" >&2
+    echo "oxkeeper: JMXPORT has no effect: JMX is not built in; use the JMX bridge, packaging/jmx/ZooKeeperJmx.java" >&2
   fi
 else
   echo "JMX disabled by user request" >&2
@@ -81,7 +81,7 @@ refuse_start() {
 }
 
 if [ ! -f "$ZOOCFG" ] && { [ "$1" = "start" ] || [ "$1" = "start-foreground" ]; }; then
-  echo "$ZOOCFG does not exist: copy zoo_sample.cfg there and edit it, or name another file" >&2
+  echo "$ZOOCFG does not exist: copy zoo_sample.cfg there and edit it, or specify another file" >&2
   refuse_start "$1"
 fi
 
@@ -257,7 +257,7 @@ case $1 in
       exit 0
     fi
     echo "FAILED TO RELOAD"
-    echo "${result:-$OXKEEPER has no answer, and seems to be broken}" >&2
+    echo "${result:-$OXKEEPER printed nothing; the binary may be broken}" >&2
     case "$code" in
       3 | 4 | 5) exit "$code" ;;
       *) exit 1 ;;
@@ -269,7 +269,7 @@ case $1 in
       # start-foreground does not need the file, but a migration uses start.
       level="warning"
       [ "${#members_option[@]}" = 0 ] || level="PROBLEM" code=1
-      echo "$level  zkServer.sh start cannot write $_ZOO_DAEMON_OUT: set ZOO_LOG_DIR to a directory of this user"
+      echo "$level  zkServer.sh start cannot write $_ZOO_DAEMON_OUT: set ZOO_LOG_DIR to a writable directory"
     fi
     export CLIENT_JVMFLAGS
     "$OXKEEPER" --preflight "${members_option[@]}" "${server[@]:1}" && exit "$code"
@@ -281,7 +281,7 @@ case $1 in
     if [ -z "$STAT" ]; then
       if [ "$isSSL" = "true" ]; then
         echo " "
-        echo "Note: 'status' has asked secureClientPort ($clientPort) over TLS, with the options in CLIENT_JVMFLAGS. It needs"
+        echo "Note: 'status' connected to secureClientPort ($clientPort) over TLS, with the options in CLIENT_JVMFLAGS. It needs"
         echo "  -Dzookeeper.ssl.trustStore.location=FILE and, unless ssl.clientAuth=none, -Dzookeeper.ssl.keyStore.location=FILE,"
         echo "  each with its password."
         echo " "

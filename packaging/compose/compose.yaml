@@ -4,7 +4,7 @@ name: oxkeeper
 x-member: &member
   image: oxkeeper:0.3.0
   restart: unless-stopped
-  # The same for all: each finds its number by its host name.
+  # Shared by all servers: each derives its id from its hostname.
   environment:
     ZOO_SERVERS: >-
       server.1=zoo1:2888:3888;2181

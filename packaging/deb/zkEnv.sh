@@ -159,7 +159,7 @@ find_settings() {
   [ -e "$settings" ] || return 1
   [ -r "$settings" ] || [ -z "$INVOCATION_ID" ] || settings="/run/oxkeeper/$2"
   [ -r "$settings" ] && return
-  echo "oxkeeper: $1 cannot be read by this user, so its settings are missed" >&2
+  echo "oxkeeper: $1 cannot be read by this user, so its settings are not applied" >&2
   return 1
 }
 
@@ -242,6 +242,6 @@ ZOO_LOG_DIR="${ZOO_LOG_DIR:-/var/log/zookeeper}"
 ZOO_LOG_FILE="${ZOO_LOG_FILE:-zookeeper.log}"
 OXKEEPER="${OXKEEPER:-/usr/bin/oxkeeper}"
 if [ ! -x "$OXKEEPER" ]; then
-  echo "Error: there is no program $OXKEEPER; install oxkeeper-bin, or set OXKEEPER." 1>&2
+  echo "Error: $OXKEEPER not found; install oxkeeper-bin, or set OXKEEPER." 1>&2
   exit 1
 fi

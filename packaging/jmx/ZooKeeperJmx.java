@@ -95,7 +95,7 @@ public class ZooKeeperJmx {
         };
         new RMIConnectorServer(new JMXServiceURL("rmi", "localhost", port), options, server, BEANS).start();
         registry.bind("jmxrmi", server.toStub());
-        System.out.println("The beans of " + admin + " are at localhost:" + port);
+        System.out.println("Serving the MBeans of " + admin + " at localhost:" + port);
         while (true) {
             // Any local account can also remove the name.
             Thread.sleep(1000);
@@ -168,7 +168,7 @@ public class ZooKeeperJmx {
         }
         int status = answer.statusCode();
         if (status == 401 || status == 403) throw new SecurityException(answer.body());
-        if (status == 404) throw new IOException(admin + " has no " + path + ": the server must be an Oxkeeper as new as this bridge");
+        if (status == 404) throw new IOException(admin + " has no " + path + ": the server must run Oxkeeper, at least the version of this bridge");
         if (status != 200) throw new IOException(admin + path + ": " + answer.body());
         return answer.body();
     }

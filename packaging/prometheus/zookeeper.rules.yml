@@ -1,5 +1,5 @@
-# Alerts for servers of ZooKeeper's kind, by the names of its Prometheus provider; those with oxkeeper_* need Oxkeeper.
-# The scrape job is to be named zookeeper, and the label ensemble tells several apart. compat-tests/vectors/alerts.test.yml fires each alert.
+# Alerts for ZooKeeper and Oxkeeper, using the metric names of the Prometheus provider. Those with oxkeeper_* need Oxkeeper.
+# Name the scrape job zookeeper, and use the label ensemble to separate ensembles. compat-tests/vectors/alerts.test.yml fires each alert.
 groups:
   - name: zookeeper
     rules:
@@ -7,16 +7,16 @@ groups:
         expr: up{job="zookeeper"} == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} does not answer" }
+        annotations: { summary: "{{ $labels.instance }} is down or unreachable" }
       - alert: ZooKeeperNotServing
         expr: oxkeeper_serving{job="zookeeper"} == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "Clients of {{ $labels.instance }} cannot read and write. Its /api/health says why" }
+        annotations: { summary: "Clients of {{ $labels.instance }} cannot write, and may be unable to read. See its /api/health for the cause" }
       - alert: ZooKeeperDiskFull
         expr: oxkeeper_disk_full{job="zookeeper"} == 1
         labels: { severity: critical }
-        annotations: { summary: "The disk of {{ $labels.instance }} has no room for the transaction log" }
+        annotations: { summary: "The disk of {{ $labels.instance }} is full: the transaction log cannot be written" }
       - alert: ZooKeeperFilesDamaged
         expr: oxkeeper_findings{job="zookeeper", kind="files-damaged"} > 0
         labels: { severity: critical }
@@ -25,31 +25,31 @@ groups:
         expr: count by (namespace, ensemble) (up{job="zookeeper"} == 1) > 1 unless on(namespace, ensemble) leader_uptime{job="zookeeper"}
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "No server says that it leads" }
+        annotations: { summary: "The ensemble has no leader" }
       - alert: ZooKeeperFollowersMissing
         expr: synced_followers{job="zookeeper"} < quorum_size{job="zookeeper"} - 1
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "The leader {{ $labels.instance }} has {{ $value }} followers in step" }
+        annotations: { summary: "The leader {{ $labels.instance }} has {{ $value }} synced followers, fewer than configured" }
       - alert: ZooKeeperRequestsPileUp
         expr: outstanding_requests{job="zookeeper"} > 500
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} requests wait at {{ $labels.instance }}" }
+        annotations: { summary: "{{ $value }} outstanding requests on {{ $labels.instance }}" }
       - alert: ZooKeeperWritesSlow
         expr: updatelatency{job="zookeeper", quantile="0.99"} > 1000
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "One write in a hundred takes {{ $value }} ms at {{ $labels.instance }}" }
+        annotations: { summary: "p99 write latency is {{ $value }} ms at {{ $labels.instance }}" }
       - alert: ZooKeeperDiskSlow
         expr: histogram_quantile(0.99, rate(oxkeeper_stage_duration_seconds_bucket{job="zookeeper", stage="log_sync"}[5m])) > 0.5
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "One sync of the log in a hundred takes {{ $value }} s at {{ $labels.instance }}" }
+        annotations: { summary: "p99 transaction log fsync time is {{ $value }} s at {{ $labels.instance }}" }
       - alert: ZooKeeperDigestsDiffer
         expr: increase(digest_mismatches_count{job="zookeeper"}[10m]) > 0
         labels: { severity: critical }
-        annotations: { summary: "The data of {{ $labels.instance }} are not what the leader announced" }
+        annotations: { summary: "Digest mismatch: the data on {{ $labels.instance }} differs from the leader's" }
       - alert: ZooKeeperFilesRunOut
         expr: open_file_descriptor_count{job="zookeeper"} / max_file_descriptor_count{job="zookeeper"} > 0.85
         for: 5m
@@ -58,31 +58,31 @@ groups:
       - alert: ZooKeeperConnectionsRefused
         expr: increase(connection_rejected{job="zookeeper"}[5m]) > 10
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} refuses clients" }
+        annotations: { summary: "{{ $labels.instance }} is rejecting client connections" }
       - alert: ZooKeeperElectionsRepeat
         expr: increase(election_time_count{job="zookeeper"}[15m]) > 3
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} has looked for a leader {{ $value }} times in 15 minutes" }
+        annotations: { summary: "{{ $labels.instance }} has run leader election {{ $value }} times in 15 minutes" }
       - alert: ZooKeeperWritesStalled
         expr: oxkeeper_findings{job="zookeeper", kind="writes-stalled"} > 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "Writes at {{ $labels.instance }} do not complete. The /api/health of the leader says why" }
+        annotations: { summary: "Writes at {{ $labels.instance }} are stalled. See the leader's /api/health for the cause" }
       - alert: ZooKeeperMemberWaits
         expr: oxkeeper_findings{job="zookeeper", kind=~"vote-waits|history-gap|vote-uncounted|history-differs|epoch-promised|leader-unreachable|link-refused|address-differs|awaiting-disk"} > 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} cannot join: {{ $labels.kind }}. Its /api/health says what to do" }
+        annotations: { summary: "{{ $labels.instance }} cannot join the ensemble: {{ $labels.kind }}. See its /api/health for the fix" }
       - alert: ZooKeeperDiskLow
         expr: oxkeeper_findings{job="zookeeper", kind=~"disk-low|inodes-low"} > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "A disk of {{ $labels.instance }} is 80 % full: {{ $labels.kind }}" }
+        annotations: { summary: "A disk of {{ $labels.instance }} is at least 80 % full: {{ $labels.kind }}" }
       - alert: ZooKeeperMemoryLow
         expr: oxkeeper_findings{job="zookeeper", kind="memory"} > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} has used 80 % of the memory of its container" }
+        annotations: { summary: "{{ $labels.instance }} has used 80 % of its container memory limit" }
       - alert: ZooKeeperDescriptorsLow
         expr: oxkeeper_findings{job="zookeeper", kind="descriptors"} > 0
         for: 5m
@@ -92,20 +92,20 @@ groups:
         expr: oxkeeper_findings{job="zookeeper", kind=~"child-list|reply-size|data-size|request-size|ephemerals"} > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "A znode or client of {{ $labels.instance }} is near a limit: {{ $labels.kind }}. Its /api/health or its log names it" }
+        annotations: { summary: "A znode or client of {{ $labels.instance }} is near a limit: {{ $labels.kind }}. See its /api/health or log for details" }
       - alert: ZooKeeperCounterNearEnd
         expr: oxkeeper_findings{job="zookeeper", kind=~"sequence-counter|version-counter"} > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "A counter of a znode at {{ $labels.instance }} is near 2^31: {{ $labels.kind }}. Its /api/health or its log names it" }
-      # A single step, such as a copied file, leaves the window of the rate before this fires.
+        annotations: { summary: "A znode counter on {{ $labels.instance }} is near 2^31: {{ $labels.kind }}. See its /api/health or log for details" }
+      # 16m exceeds the 15-minute rate window, so a one-off jump such as a copied file does not fire this.
       - alert: ZooKeeperDiskFillsUp
         expr: oxkeeper_limit_left_seconds{job="zookeeper", kind=~"disk-low|inodes-low"} < 4 * 3600
         for: 16m
         labels: { severity: critical }
-        annotations: { summary: "At the present rate a disk of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}" }
+        annotations: { summary: "At the current rate, a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}" }
       - alert: ZooKeeperFinding
         expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|member-differs|member-address|member-files|slow-syncs|clock|certificate|certificate-host|protection|keeper-znodes|newer-data"} > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Its /api/health says what to do" }
+        annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }

@@ -20,7 +20,7 @@
 Name: oxkeeper
 Version: @VERSION@
 Release: 1%{?dist}
-Summary: Drop-in for Apache ZooKeeper
+Summary: Drop-in replacement for Apache ZooKeeper
 License: @PROGRAM_LICENCES@
 Source0: oxkeeper-%{version}.tar.xz
 BuildRequires: binutils
@@ -37,13 +37,13 @@ Conflicts: zookeeper
 Conflicts: zookeeper-server
 
 %description
-Oxkeeper is a coordination service that speaks the protocols, reads the files
-and understands the scripts of Apache ZooKeeper: one program for the server,
-the command line and the tools.
+Oxkeeper is a coordination service that is compatible with the protocols, data
+files and scripts of Apache ZooKeeper. A single binary contains the server,
+the CLI and the tools.
 
 %if %{with capi}
 %package libs
-Summary: Drop-in for the C client of Apache ZooKeeper
+Summary: Drop-in replacement for the ZooKeeper C client
 License: @LIBRARY_LICENCES@
 Provides: libzookeeper = @ZOOKEEPER@
 Conflicts: libzookeeper
@@ -51,7 +51,7 @@ Conflicts: zookeeper-native
 
 %description libs
 The libraries libzookeeper_mt.so.2 and libzookeeper_st.so.2. Programs that were
-linked with the originals run on them without being compiled again.
+linked with the originals run on them without recompiling.
 
 %package devel
 Summary: Development files for the C client of Oxkeeper
@@ -113,8 +113,8 @@ if [ ! -e /etc/zookeeper/conf ] && [ ! -L /etc/zookeeper/conf ]; then
     ln -s conf_oxkeeper /etc/zookeeper/conf || :
   else
     printf 'oxkeeper: no configuration was selected: %%s\n' "$obstacle"
-    echo "oxkeeper: select it: ln -sfnT DIRECTORY /etc/zookeeper/conf"
-    echo "oxkeeper: see \"Move from a tarball\" in install-upgrade.md below /usr/share/doc/oxkeeper"
+    echo "oxkeeper: to select one: ln -sfnT DIRECTORY /etc/zookeeper/conf"
+    echo "oxkeeper: see \"Move from a tarball\" in migrate-packages.md under /usr/share/doc/oxkeeper"
   fi
 fi
 # systemctl refuses to enable an alias in /etc, where versions up to 0.2.0 have it. The link is not a file of the package, since
