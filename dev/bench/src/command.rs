@@ -1,5 +1,5 @@
 //! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
-//! counts | growth | slow-disk | peers | load | storm | echo`.
+//! counts | growth | slow-disk | peers | page | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::counts;
@@ -8,6 +8,7 @@ use crate::elections::{self, Event};
 use crate::endpoint::{Endpoint, client_context};
 use crate::frame::op;
 use crate::growth;
+use crate::page;
 use crate::peers;
 use crate::pool::{Opening, Pace, Pool, Stop};
 use crate::report::{Document, SERVERS, Subject, TRIOS, brief_head};
@@ -64,6 +65,10 @@ oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow 
   --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
   --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)   --oxkeeper, --directory as above
 oxkeeper-bench peers --etcd PROGRAM --etcd-benchmark PROGRAM   measures etcd beside Java and Oxkeeper, with one and three members
+oxkeeper-bench page [part...] [options]          writes the figures of docs/performance.md and docs/reference/benchmarks.md;
+                        parts: standalone, ensemble, memory, slow-disk, failover; --oxkeeper, --directory, --etcd* as above
+  --results DIR         keeps the samples (default target/bench/page)    --render   writes the pages from them, without measuring
+  --limit S             repeats no sample after this time (default 690)  --quick    a short trial that writes to DIR/quick only
 oxkeeper-bench load --address A:P [options]      run one load on any server
   --op get|exists|set|create|mixed|multi|children   --path PARENT (default /bench, gets 1000 children if missing)
   --sessions N          --outstanding N      --rate PER_SECOND (open loop)      --seconds S      --bytes N
@@ -91,6 +96,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
             "peers" => peers::run(&options),
+            "page" => page::run(&options),
             "load" => run_load(&options),
             "storm" => run_storm(&options),
             "echo" => run_echo(&options),
@@ -128,7 +134,7 @@ fn help() -> String {
     text
 }
 
-const FLAGS: [&str; 4] = ["quick", "brief", "help", "clickhouse"];
+const FLAGS: [&str; 5] = ["quick", "render", "brief", "help", "clickhouse"];
 const VALUES: &[&str] = &[
     "etcd",
     "etcd-benchmark",
@@ -163,6 +169,7 @@ const VALUES: &[&str] = &[
     "scale",
     "limit",
     "disks",
+    "results",
 ];
 
 /// `--name value`, `--flag` and words, in any order.
@@ -456,17 +463,29 @@ pub(crate) fn machine(
     let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| cores.to_string());
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let java = if servers.iter().any(Kind::is_java) {
-        let version = Command::new("java")
-            .arg("-version")
-            .output()
-            .map_err(|error| format!("java: {error}"))?;
-        let version =
-            String::from_utf8_lossy(&version.stderr).lines().next().unwrap_or_default().to_string();
+        let version = java_version().map_err(|error| format!("java: {error}"))?;
         let flags = heap.map_or("default flags".to_string(), |heap| format!("-Xmx{heap}, G1"));
         format!(", {version}, {flags}, warmed {warm_up:?}")
     } else {
         String::new()
     };
+    let stamp = date_and_commit();
+    Ok(format!(
+        "Measured {stamp}: {cores} cores, which the \
+         servers share with the load, {reactors} reactors, Linux {}, fdatasync of 4 KB appended \
+         p50 {:.0} us{three}{java}; servers {}",
+        kernel.trim(),
+        sync.as_secs_f64() * 1e6,
+        servers.iter().map(Kind::name).collect::<Vec<_>>().join(", "),
+    ))
+}
+
+pub(crate) fn java_version() -> std::io::Result<String> {
+    let output = Command::new("java").arg("-version").output()?;
+    Ok(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_string())
+}
+
+pub(crate) fn date_and_commit() -> String {
     let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output().ok();
     let commit = commit
         .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_string())
@@ -474,14 +493,7 @@ pub(crate) fn machine(
     let day =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() / 86_400);
     let (year, month, day) = civil(day as i64);
-    Ok(format!(
-        "Measured {year}-{month:02}-{day:02} at commit {commit}: {cores} cores, which the \
-         servers share with the load, {reactors} reactors, Linux {}, fdatasync of 4 KB appended \
-         p50 {:.0} us{three}{java}; servers {}",
-        kernel.trim(),
-        sync.as_secs_f64() * 1e6,
-        servers.iter().map(Kind::name).collect::<Vec<_>>().join(", "),
-    ))
+    format!("{year}-{month:02}-{day:02} at commit {commit}")
 }
 
 /// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.

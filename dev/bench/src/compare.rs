@@ -327,17 +327,13 @@ fn load(
     cpu: &dyn Fn() -> Duration,
     run: impl FnOnce() -> io::Result<LoadReport>,
 ) -> io::Result<Sample> {
-    let (before, (busy_before, total_before)) = (cpu(), server::machine_cpu());
+    let (before, machine) = (cpu(), server::machine_cpu());
     let (report, stood_still) = standstill::measure(run);
     let report = report?;
     let used = cpu().saturating_sub(before);
-    let (busy, total) = server::machine_cpu();
+    let others = server::other_cpu_percent(machine, used + report.generator_cpu);
     let mut sample = sample_of(&report, used)?;
-    // In ticks of 10 ms, the unit of /proc.
-    let ours = (used + report.generator_cpu).as_secs_f64() * 100.0;
-    let others =
-        ((busy - busy_before) as f64 - ours).max(0.0) / (total - total_before).max(1) as f64;
-    sample.push((Metric::OthersCpuPercent, others * 100.0));
+    sample.push((Metric::OthersCpuPercent, others));
     sample.push((Metric::StoodStillPercent, stood_still));
     Ok(sample)
 }

@@ -1,7 +1,7 @@
 //! Measures what the clients of the other members notice when a leader is killed, falls silent or
 //! stops as planned, and whether short pauses of members cause elections.
 //!
-//! Sixteen sessions at the members that live on keep sixteen writes in flight each. A wait counts
+//! Sixteen sessions at the surviving members keep sixteen writes in flight each. A wait counts
 //! from the first sending of a write. Whoever is disconnected resumes its session at the next of
 //! these members at once and repeats what was open; real clients pause first and wait for longer.
 
@@ -10,6 +10,7 @@ use crate::ensemble::{Ensemble, MEMBERS, Mode, epoch_at, mode_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
 use crate::server::{self, BlockingSession, Kind, Scratch};
 use crate::trio;
+use crate::workload::Metric;
 use rustix::process::Signal;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -54,8 +55,8 @@ impl Event {
     /// All events with their names on the command line and in the table.
     pub const ALL: [(&'static str, &'static str, Self); 4] = [
         ("kill", "leader killed with SIGKILL", Self::Kill),
-        ("silence", "leader falls silent (SIGSTOP)", Self::Silence),
-        ("stop", "leader stops as planned (SIGTERM)", Self::Stop),
+        ("silence", "leader hangs (SIGSTOP)", Self::Silence),
+        ("stop", "leader shuts down (SIGTERM)", Self::Stop),
         ("pauses", "members paused for up to 500 ms", Self::Pauses),
     ];
 
@@ -69,6 +70,7 @@ impl Event {
 }
 
 /// Settings of a run.
+#[derive(Default)]
 pub struct Settings {
     pub servers: Vec<Kind>,
     pub events: Vec<Event>,
@@ -104,12 +106,12 @@ pub fn run(settings: &Settings) -> io::Result<()> {
     let seed = if settings.znodes == 0 { None } else { Some(tree(settings)?) };
     println!(
         "Three members, {} znodes, {SESSIONS} sessions with {OUTSTANDING} writes each at the \
-         members that live on.\n",
+         surviving members.\n",
         settings.znodes
     );
     println!(
         "| event | servers | rounds | sessions disconnected | longest wait of a write, p50 | \
-         least | most | a second before, p50 | elections |"
+         min | max | a second before, p50 | elections |"
     );
     println!("|---|---|---|---|---|---|---|---|---|");
     for event in &settings.events {
@@ -136,6 +138,21 @@ pub fn run(settings: &Settings) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Measures one event on a new ensemble, so that no JVM is cold from an earlier round's restart.
+pub(crate) fn sample(
+    kind: &Kind,
+    event: Event,
+    warm_up: Duration,
+    directory: &Path,
+) -> io::Result<compare::Sample> {
+    let settings = Settings { warm_up, directory: directory.into(), ..Settings::default() };
+    let round = measure(&mut start(kind, &settings, None)?, event, &settings)?;
+    Ok(vec![
+        (Metric::Milliseconds, round.longest.as_secs_f64() * 1e3),
+        (Metric::Disconnected, round.disconnected as f64),
+    ])
 }
 
 fn row(event: Event, server: &str, rounds: &[Round]) -> String {

@@ -7,7 +7,8 @@
 //! servers in turn, and [`report`] writes the results. [`counts`] counts instructions,
 //! [`elections`] measures what clients notice when a leader goes, [`secured`] compares clients over
 //! TLS, and [`endpoint`] is how they connect. `shapes` measures the loads of real programs and of
-//! careless clients. [`standstill`] detects pauses of the machine.
+//! noisy clients. [`standstill`] detects pauses of the machine. `page` measures the figures of the
+//! manual.
 //!
 //! Frames are encoded before the measurement starts: the generator must be much cheaper than any
 //! server, and each report states its cost.
@@ -23,10 +24,12 @@ pub mod echo;
 pub mod elections;
 pub mod endpoint;
 pub mod ensemble;
+mod etcd;
 pub mod frame;
 mod growth;
 pub mod histogram;
 pub mod pacing;
+mod page;
 mod peers;
 pub mod pool;
 pub mod report;

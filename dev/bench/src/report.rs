@@ -283,7 +283,7 @@ impl Outcome {
     }
 }
 
-/// Renders the head of a table with one row for each workload, as docs/performance.md has them.
+/// Renders the head of a table with one row for each workload.
 pub fn brief_head(yardstick: &str) -> String {
     format!(
         "| what | Java | Oxkeeper | ratio | ratio to {yardstick} | workload |\n|{}",
@@ -396,7 +396,7 @@ All members share a disk, whose latency limits that of every write: each section
 files at once without other load. A single outstanding write waits for two of three syncs that begin at nearly the same time,
 and such a disk executes them one after the other, for Java's servers as for ours.
 
-`machine stood still %`: the host of a virtual machine may stop all its processors for 10 to 20 ms of each 100 ms when they and
+`machine paused %`: the host of a virtual machine may stop all its processors for 10 to 20 ms of each 100 ms when they and
 the disk have used up their share; thousands of syncs a second can be enough. A thread that only sleeps detects these gaps. No
 p99.9 measured at that time can be shorter than they are.
 

@@ -423,6 +423,15 @@ pub fn machine_cpu() -> (u64, u64) {
     machine_ticks(&fs::read_to_string("/proc/stat").unwrap_or_default())
 }
 
+/// Returns the share of the machine that was busy since a reading of [`machine_cpu`], less the CPU
+/// time that is `accounted` for.
+pub fn other_cpu_percent((busy_before, total_before): (u64, u64), accounted: Duration) -> f64 {
+    let (busy, total) = machine_cpu();
+    // In ticks of 10 ms, the unit of /proc.
+    let others = (busy - busy_before) as f64 - accounted.as_secs_f64() * 100.0;
+    others.max(0.0) * 100.0 / (total - total_before).max(1) as f64
+}
+
 /// Parses the first line of /proc/stat: user, nice, system, idle, iowait, irq, softirq, steal
 /// (guest time is within user).
 fn machine_ticks(stat: &str) -> (u64, u64) {

@@ -2,7 +2,7 @@
 
 use crate::command::{self, Options};
 use crate::ensemble::{Ensemble, MEMBERS};
-use crate::server::{BlockingSession, Kind};
+use crate::server::{BlockingSession, Kind, Scratch};
 use crate::workload::Metric;
 use crate::{compare, frame, trio};
 use std::fs::{self, File};
@@ -110,8 +110,13 @@ fn fill(ensemble: &Ensemble, megabytes: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Starts a server, and returns the time until it serves.
-fn time_start(ensemble: &mut Ensemble, index: usize) -> io::Result<String> {
+/// Starts a server that lacks so many megabytes, and returns the time until it serves. If the
+/// leader is killed first, there is no quorum during that time.
+fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Duration> {
+    let (mut ensemble, index) = run.leave_behind(megabytes)?;
+    if kills_leader {
+        ensemble.kill(ensemble.leader()?)?;
+    }
     let begun = Instant::now();
     ensemble.spawn(index)?;
     while ensemble.mode(index).is_none() {
@@ -120,18 +125,34 @@ fn time_start(ensemble: &mut Ensemble, index: usize) -> io::Result<String> {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    Ok(format!("{:.2} s", begun.elapsed().as_secs_f64()))
+    Ok(begun.elapsed())
+}
+
+/// Measures [`recover`] at 10 ms per fsync. The data is in memory, so that the real disk adds
+/// nothing to the model. The library is below `parent`, since /dev/shm may forbid executables.
+pub(crate) fn sample(
+    kind: &Kind,
+    megabytes: usize,
+    kills_leader: bool,
+    parent: &Path,
+) -> io::Result<compare::Sample> {
+    let scratch = Scratch::new(parent)?;
+    let run = Run {
+        kind,
+        model: &Model::build(scratch.path())?,
+        disk: Disk { fsync_ms: 10, megabytes_per_second: 0 },
+        directory: Path::new("/dev/shm"),
+        duration: Duration::ZERO,
+    };
+    Ok(vec![(Metric::Milliseconds, recover(&run, megabytes, kills_leader)?.as_secs_f64() * 1e3)])
 }
 
 fn rejoin(run: &Run<'_>) -> io::Result<String> {
-    let (mut ensemble, absent) = run.leave_behind(300)?;
-    time_start(&mut ensemble, absent)
+    Ok(format!("{:.2} s", recover(run, 300, false)?.as_secs_f64()))
 }
 
 fn restore_quorum(run: &Run<'_>) -> io::Result<String> {
-    let (mut ensemble, absent) = run.leave_behind(500)?;
-    ensemble.kill(ensemble.leader()?)?;
-    time_start(&mut ensemble, absent)
+    Ok(format!("{:.2} s", recover(run, 500, true)?.as_secs_f64()))
 }
 
 fn write_during_snapshots(run: &Run<'_>) -> io::Result<String> {

@@ -354,12 +354,7 @@ pub(crate) fn prepare(settings: &Settings, znodes: u64) -> io::Result<Scratch> {
 pub(crate) fn prepare_by(maker: &Kind, settings: &Settings, znodes: u64) -> io::Result<Scratch> {
     eprintln!("{} prepares {znodes} znodes", maker.name());
     let server = Server::start(maker, &settings.directory)?;
-    compare::create_parents(server.address, znodes)?;
-    let (mut pool, _) = Pool::open(server.address, Opening::gently(4))?;
-    let many = 100;
-    let mut creates = Creates::new("/fill/", true, &compare::DATA, many, 0);
-    pool.run(&mut creates, Pace::Closed { outstanding: 4 }, Stop::Count(znodes / many as u64))?;
-    pool.close()?;
+    fill(server.address, znodes)?;
     let directory = server.stop()?;
     let data = directory.path().join("data");
     let newest = snapshots(&data).last().copied();
@@ -370,6 +365,20 @@ pub(crate) fn prepare_by(maker: &Kind, settings: &Settings, znodes: u64) -> io::
     let directory = server.stop()?;
     keep_newest(&data)?;
     Ok(directory)
+}
+
+/// Creates znodes of 100 bytes, in multis.
+pub(crate) fn fill(address: SocketAddr, znodes: u64) -> io::Result<()> {
+    compare::create_parents(address, znodes)?;
+    let (mut pool, _) = Pool::open(address, Opening::gently(4))?;
+    let many = 100;
+    let mut creates = Creates::new("/fill/", true, &compare::DATA, many, 0);
+    let report =
+        pool.run(&mut creates, Pace::Closed { outstanding: 4 }, Stop::Count(znodes / many as u64))?;
+    if report.errors > 0 {
+        return Err(io::Error::other(format!("a create failed with error {}", report.last_error)));
+    }
+    pool.close()
 }
 
 /// Lists the zxids of the snapshots in a data directory, in ascending order.

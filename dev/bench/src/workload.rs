@@ -21,6 +21,7 @@ pub enum Metric {
     P99OfBystander,
     Retries,
     ConnectionBytes,
+    Disconnected,
 }
 
 impl Metric {
@@ -32,8 +33,8 @@ impl Metric {
             Self::P999Us => "p99.9 us",
             Self::ServerCpuUs => "server CPU us/op",
             Self::GeneratorCpuUs => "generator CPU us/op",
-            Self::OthersCpuPercent => "others' CPU %",
-            Self::StoodStillPercent => "machine stood still %",
+            Self::OthersCpuPercent => "other CPU %",
+            Self::StoodStillPercent => "machine paused %",
             Self::Milliseconds => "ms",
             Self::Megabytes => "memory MB",
             Self::ZnodeBytes => "bytes/znode beside name and data",
@@ -41,6 +42,7 @@ impl Metric {
             Self::P99OfBystander => "p99 / of an uninvolved server",
             Self::Retries => "retries",
             Self::ConnectionBytes => "bytes/connection",
+            Self::Disconnected => "sessions disconnected",
         }
     }
 

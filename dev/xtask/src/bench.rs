@@ -1,6 +1,6 @@
 //! `cargo xtask bench [ensemble | tls] [workload...] [options]`: builds the programs in release
 //! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
-//! measures what clients notice of an election, `bench shapes` real programs and careless clients,
+//! measures what clients notice of an election, `bench shapes` real programs and noisy clients,
 //! `bench capi [seconds]` the C library, `bench zkcli` the command line, `bench growth` a growing
 //! tree, `bench slow-disk` recovery on slow disks, and `bench peers` etcd beside both servers;
 //! `bench counts` counts instructions.
@@ -9,8 +9,6 @@
 //! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
 //! file; `bench page` measures and writes the figures of docs/performance.md.
 
-mod page;
-
 use crate::capi;
 use crate::process::execute;
 use std::ffi::OsString;
@@ -18,7 +16,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Release of etcd to compare with.
-const ETCD: &str = "v3.7.3";
+const ETCD: &str = "v3.7.5";
+/// Release of its load generator, which is in another Go module.
+const ETCD_TOOLS: &str = "v3.7.3";
 
 /// The instructions for each operation, as they were when this file was last written.
 const COUNTS: &str = "dev/bench/instructions.txt";
@@ -33,16 +33,15 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match first {
         "capi" => capi::bench(root, rest),
         "counts" => counts(root, &target, rest),
-        "page" => page::run(root, &target, rest),
         "zkcli" => {
             build(root, &["--release", "-p", "oxkeeper"])?;
             let mut script = Command::new("python3");
             script.arg(root.join("dev/bench/zkcli.py"));
             execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
         }
-        "peers" => {
-            let etcd = etcd(&target.join("etcd"))?;
-            let mut command = generator(root, &target, first)?;
+        "page" | "peers" => {
+            let etcd = etcd(&target.join(format!("etcd-{ETCD}")))?;
+            let mut command = generator(root, &target, first, rest)?;
             execute(
                 command
                     .arg("--etcd")
@@ -53,7 +52,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             )
         }
         "elections" | "growth" | "shapes" | "slow-disk" => {
-            execute(generator(root, &target, first)?.args(rest))
+            execute(generator(root, &target, first, rest)?.args(rest))
         }
         "ensemble" => compare(root, &target, ("ensemble", "ensembles.md"), rest),
         "tls" => compare(root, &target, ("tls", "tls.md"), rest),
@@ -71,26 +70,29 @@ fn compare(
 ) -> Result<(), String> {
     let results = target.join("bench");
     std::fs::create_dir_all(&results).map_err(|error| format!("{}: {error}", results.display()))?;
-    let mut compare = generator(root, target, command)?;
+    let mut compare = generator(root, target, command, arguments)?;
     if !arguments.iter().any(|argument| argument == "--write") {
         compare.arg("--write").arg(results.join(document));
     }
     execute(compare.args(arguments))
 }
 
-/// Builds server and generator, and returns a command of the generator.
-fn generator(root: &Path, target: &Path, command: &str) -> Result<Command, String> {
-    build_both(root)?;
+/// Returns a command of the generator. Builds it, and the server unless `arguments` name one.
+fn generator(
+    root: &Path,
+    target: &Path,
+    command: &str,
+    arguments: &[String],
+) -> Result<Command, String> {
+    // Separate builds give the server the features with which it is shipped.
+    if !arguments.iter().any(|argument| argument == "--oxkeeper") {
+        build(root, &["--release", "-p", "oxkeeper"])?;
+    }
+    build(root, &["--release", "-p", "oxkeeper-bench"])?;
     let programs = target.join("release");
     let mut generator = Command::new(programs.join("oxkeeper-bench"));
     generator.current_dir(root).arg(command).arg("--oxkeeper").arg(programs.join("oxkeeper"));
     Ok(generator)
-}
-
-/// Builds server and generator apart, so that the server has the features with which it is shipped.
-fn build_both(root: &Path) -> Result<(), String> {
-    build(root, &["--release", "-p", "oxkeeper"])?;
-    build(root, &["--release", "-p", "oxkeeper-bench"])
 }
 
 /// Counts the instructions of the server, and compares them with those of [`COUNTS`].
@@ -131,7 +133,7 @@ fn etcd(directory: &Path) -> Result<PathBuf, String> {
         go(&["mod", "init", "etcd"])?;
     }
     let (server, generator) = ("go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/v3/tools/benchmark");
-    go(&["get", &format!("{server}@{ETCD}"), &format!("{generator}@{ETCD}")])?;
+    go(&["get", &format!("{server}@{ETCD}"), &format!("{generator}@{ETCD_TOOLS}")])?;
     go(&["build", "-o", "etcd", server])?;
     go(&["build", "-o", "benchmark", generator])?;
     Ok(directory)

@@ -16,7 +16,7 @@ mod clients;
 mod neighbours;
 mod programs;
 mod request;
-mod site;
+pub(crate) mod site;
 mod stage;
 mod tables;
 

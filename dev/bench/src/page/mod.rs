@@ -1,0 +1,110 @@
+//! `oxkeeper-bench page`: measures the figures of `docs/performance.md` in one run.
+//!
+//! `parts` takes the samples, `samples` stores them, and `tables` writes them into the pages. Each
+//! sample is saved at once and a failure does not stop the run, so nothing measured is lost.
+
+mod parts;
+mod samples;
+mod tables;
+
+use crate::command::{self, Options};
+use crate::etcd;
+use crate::server::{self, Kind};
+use parts::{PARTS, Run};
+use samples::{Recorder, Samples};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+const ZOOKEEPER: &str = "ZooKeeper";
+const OXKEEPER: &str = "Oxkeeper";
+const ECHO: &str = "Echo server";
+const ETCD: &str = "etcd";
+
+/// Samples of each load and each failover.
+const ROUNDS: usize = 3;
+
+/// Measures the named parts, or all of them, and writes the pages.
+pub(crate) fn run(options: &Options) -> Result<(), String> {
+    let names = PARTS.map(|(name, _)| name);
+    if let Some(word) = options.words.iter().find(|word| !names.contains(&word.as_str())) {
+        return Err(format!("unknown part {word}; the parts are {}", names.join(", ")));
+    }
+    let mut results = PathBuf::from(options.text("results").unwrap_or("target/bench/page"));
+    let mut output = PathBuf::from("docs");
+    if options.flag("quick") {
+        results.push("quick");
+        output.clone_from(&results);
+    }
+    let files = names.map(|name| results.join(format!("{name}.tsv")));
+    if !options.flag("render") {
+        fs::create_dir_all(&results).map_err(at(&results))?;
+        measure(options, &files)?;
+    }
+    let mut samples = Samples::default();
+    for file in &files {
+        let text = fs::read_to_string(file).map_err(at(file))?;
+        samples.add(&text).map_err(|error| format!("{}: {error}", file.display()))?;
+    }
+    for (name, sections) in tables::pages(&samples) {
+        let (from, to) = (Path::new("docs").join(name), output.join(name));
+        let page = tables::fill(fs::read_to_string(&from).map_err(at(&from))?, &sections)?;
+        fs::create_dir_all(to.parent().expect("below the output")).map_err(at(&to))?;
+        fs::write(&to, page).map_err(at(&to))?;
+        println!("wrote {}", to.display());
+    }
+    if samples.failures.is_empty() { Ok(()) } else { Err(samples.failures.join("\n")) }
+}
+
+fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
+    let begun = Instant::now();
+    let scratch = command::scratch(options)?;
+    let kind = |name| Kind::named(name, &command::oxkeeper(options), Some("3g"), scratch.path());
+    let is_quick = options.flag("quick");
+    let run = Run {
+        servers: [(ZOOKEEPER, kind("java-3.9.6")?), (OXKEEPER, kind("oxkeeper")?)],
+        echo: kind("echo")?,
+        etcd: etcd::Binaries::from_options(options)?,
+        directory: scratch.path(),
+        duration: Duration::from_secs(if is_quick { 1 } else { 5 }),
+        divisor: if is_quick { 50 } else { 1 },
+        repeat_until: begun + options.seconds("limit", if is_quick { 0.0 } else { 690.0 })?,
+    };
+    let conditions =
+        conditions(&run).map_err(|error| format!("cannot describe the run: {error}"))?;
+    // All files are emptied first, so that an interrupted run is not mixed with an earlier one.
+    let mut chosen = Vec::new();
+    for ((name, part), file) in PARTS.into_iter().zip(files) {
+        if options.words.is_empty() || options.words.iter().any(|word| word == name) {
+            chosen.push((name, part, file, Recorder::create(file, &conditions).map_err(at(file))?));
+        }
+    }
+    for (name, part, file, mut recorder) in chosen {
+        if let Err(error) = part(&run, &mut recorder) {
+            recorder.fail(name, &error).map_err(at(file))?;
+        }
+        eprintln!("{name} finished {:.0?} into the run", begun.elapsed());
+    }
+    Ok(())
+}
+
+/// Describes the commit, the machine and the versions in one line.
+fn conditions(run: &Run<'_>) -> io::Result<String> {
+    let cpus = fs::read_to_string("/proc/cpuinfo")?;
+    let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
+    Ok(format!(
+        "Measured on {}: {} cores ({}), Linux {}, a median fdatasync of {} us, {}, etcd {}.",
+        command::date_and_commit(),
+        std::thread::available_parallelism()?,
+        model.map_or(std::env::consts::ARCH, |(_, model)| model),
+        fs::read_to_string("/proc/sys/kernel/osrelease")?.trim(),
+        server::disk_sync_p50(run.directory)?.as_micros(),
+        command::java_version()?,
+        run.etcd.version()?,
+    ))
+}
+
+/// Adds a path to an error.
+fn at(path: &Path) -> impl Fn(io::Error) -> String {
+    move |error| format!("{}: {error}", path.display())
+}
