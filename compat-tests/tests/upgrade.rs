@@ -23,9 +23,9 @@ use oxkeeper_driver::client::{CreateMode, State};
 use oxkeeper_driver::{Acl, Builder, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;
 
-const PREVIOUS_VERSION: &str = "0.1.0";
+const PREVIOUS_VERSION: &str = "0.2.0";
 /// What the tag of that version names. A clone may have no tags.
-const PREVIOUS_SOURCE: &str = "572f29e1881a76e032b0c5b2baa0b321a1eed0b7";
+const PREVIOUS_SOURCE: &str = "bc7a10deecf287176e08f7374783ccb98bc4540f";
 
 /// Enough writes for a snapshot, and for a zxid whose digest every member keeps.
 const WRITES: u64 = 300;
@@ -59,12 +59,11 @@ fn three_members_are_upgraded_under_load_and_go_back() {
         }
         rollout.exchange(&[leader], release, Stop::Clean);
         if release == Release::Present {
-            rollout.wait_for_files_of_the_present_release();
+            rollout.wait_for_own_files();
         }
     }
 
-    // The files that only the present release keeps are now out of date, and no member gets the
-    // chance to put its directory in order. Members of both releases elect the next leader.
+    // No member can tidy its directory, and members of both releases elect the next leader.
     for release in [Release::Present, Release::Previous] {
         let [leader, one, other] = rollout.leader_first();
         for index in [one, leader, other] {
@@ -96,7 +95,6 @@ struct Rollout {
 impl Rollout {
     fn begin(previous: PathBuf) -> Self {
         let logs = TemporaryDirectory::new();
-        // The previous release warns of the options that it does not know, and starts.
         let mut plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
             .with_sample_times()
             .line("snapCount", "250")
@@ -187,7 +185,7 @@ impl Rollout {
         }
     }
 
-    /// While both releases run: what the newer members ask must not disturb the older ones.
+    /// While both releases run: admin requests work in both directions and disturb no member.
     fn work_with_questions(&self) {
         let (previous, present) = (self.running(Release::Previous), self.running(Release::Present));
         let leader = self.ensemble.wait_for_leader();
@@ -195,7 +193,8 @@ impl Rollout {
         println!("{what}");
         let epoch = || applied_zxid(self.ensemble.address(leader)).map(|zxid| zxid >> 32);
         let (before, mark) = (epoch(), self.ensemble.log_positions());
-        self.ask_about_clients(present[0], &previous);
+        self.end_remote_session(present[0], previous[0]);
+        self.end_remote_session(previous[0], present[0]);
         self.work(&what);
         assert_eq!(epoch(), before, "{what}: there was an election");
         for &index in &previous {
@@ -205,8 +204,8 @@ impl Rollout {
         }
     }
 
-    /// Gives the commands for which a member of the present release writes to all the others.
-    fn ask_about_clients(&self, new: usize, previous: &[usize]) {
+    /// Has the member `asked` find and close a session of the member `remote`.
+    fn end_remote_session(&self, asked: usize, remote: usize) {
         let cli = |index: usize, words: &[&str]| {
             let mut command = Command::new(oxkeeper_program());
             command.args(["cli", "-server", &self.ensemble.address(index).to_string()]).args(words);
@@ -214,21 +213,21 @@ impl Rollout {
             assert_eq!(outcome.code, Some(0), "{words:?}: {outcome:?}");
             outcome.output + &outcome.errors
         };
-        let owner = format!("{:#x}", self.owner);
-        for (index, remark) in [(new, "not answer"), (previous[0], "This server runs")] {
-            let answer = cli(index, &["who", HELD]);
-            assert!(answer.contains(&owner) && answer.contains(remark), "{answer}");
-        }
+        let (victim, session) = hold(&self.ensemble, &[remote], "/victim");
+        let session = format!("{session:#x}");
+        // Only the remote member knows the client's address.
+        let answer = cli(asked, &["who", "/victim"]);
+        let is_complete = |line: &str| line.contains(&session) && line.contains(" 127.");
+        assert!(answer.lines().any(is_complete), "{answer}");
 
-        let (victim, session) = hold(&self.ensemble, &previous[..1], "/victim");
-        cli(new, &["endsession", "-f", &format!("{session:#x}")]);
-        self.ensemble.wait_until("the end of a session on the previous release", || {
+        cli(asked, &["endsession", "-f", &session]);
+        self.ensemble.wait_until("the session on the other release to expire", || {
             victim.state() == State::Expired
         });
     }
 
-    /// Makes sure that the way back begins with directories that have the newer files.
-    fn wait_for_files_of_the_present_release(&self) {
+    /// Makes sure that the rollback begins with the files that ZooKeeper does not have.
+    fn wait_for_own_files(&self) {
         for (index, member) in self.ensemble.members.iter().enumerate() {
             let data = member.server.data_directory();
             let _client = hold(&self.ensemble, &[index], &format!("/noted-{index}"));
