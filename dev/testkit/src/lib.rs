@@ -1,10 +1,11 @@
-//! What tests of all crates share: waiting, ports, temporary directories, seeded randomness, and
-//! guards that let a failing test end without leaving anything behind.
+//! What tests of all crates share: waiting, ports, temporary directories, seeded randomness, the
+//! manual, and guards that let a failing test end without leaving anything behind.
 
 #![forbid(unsafe_code)]
 
 mod directory;
 mod guards;
+pub mod manual;
 pub mod ports;
 mod random;
 mod wait;

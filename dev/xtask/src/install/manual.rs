@@ -4,8 +4,9 @@ use std::path::Path;
 
 use crate::stage::{Stage, files_below, names_in};
 
-/// Directories with the examples, manifests, alerts and dashboards that the pages describe.
-const DESCRIBED: &[&str] = &[
+/// The manual with its images, and the examples, manifests, alerts and dashboards it describes.
+const DIRECTORIES: &[&str] = &[
+    "docs",
     "examples",
     "packaging/compose",
     "packaging/grafana",
@@ -22,11 +23,11 @@ pub fn install(root: &Path, to: &Stage) -> Result<(), String> {
 /// Lists the manual's pages and the files that they describe.
 fn pages(root: &Path) -> Result<Vec<String>, String> {
     let mut pages = Vec::new();
-    for directory in DESCRIBED {
+    for directory in DIRECTORIES {
         let files = files_below(&root.join(directory), super::BUILT_EXAMPLES)?;
         pages.extend(files.iter().map(|name| format!("{directory}/{name}")));
     }
-    for directory in ["", "docs/", "docs/internals/", "packaging/"] {
+    for directory in ["", "packaging/"] {
         let names = names_in(&root.join(directory))?.into_iter();
         pages.extend(
             names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}{name}")),
@@ -38,61 +39,91 @@ fn pages(root: &Path) -> Result<Vec<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_testkit::manual::{self, Page};
     use std::collections::BTreeMap;
-    use std::fs;
 
-    /// Returns the anchors of a page's headings, as code hosts name them.
-    fn anchors(text: &str) -> Vec<String> {
-        let titles = text
-            .lines()
-            .filter(|line| line.starts_with('#'))
-            .map(|line| line.trim_start_matches('#').trim());
-        let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-        titles
-            .map(|title| {
-                title.to_lowercase().chars().filter(is_kept).collect::<String>().replace(' ', "-")
-            })
-            .collect()
+    /// The pages to which messages and packages of version 0.2.0 refer.
+    const RELEASED: [&str; 5] = ["backup", "configuration", "containers", "operations", "tools"];
+
+    /// The installed files, by their paths.
+    struct Installed(BTreeMap<String, Page>);
+
+    impl Installed {
+        fn new() -> Self {
+            let directory = tempfile::tempdir().unwrap();
+            install(manual::root(), &Stage(directory.path().into())).unwrap();
+            let files = files_below(directory.path(), &[]).unwrap();
+            Self(files.into_iter().map(|path| (path.clone(), Page::read(&path))).collect())
+        }
+
+        /// Returns whether a link on the page `from` leads to a file, and to a heading if it names one.
+        fn resolves(&self, from: &str, link: &str) -> bool {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let mut place: Vec<&str> = from.split('/').collect();
+            if !file.is_empty() {
+                place.pop();
+            }
+            for step in file.split('/').filter(|step| !step.is_empty()) {
+                if step != ".." {
+                    place.push(step);
+                } else if place.pop().is_none() {
+                    return false;
+                }
+            }
+            let target = self.0.get(&place.join("/"));
+            target.is_some_and(|page| anchor.is_empty() || page.has_anchor(anchor))
+        }
+
+        fn assert_resolved(&self, links: &[Link]) {
+            let broken = links.iter().filter(|link| !self.resolves(&link.base, &link.target));
+            let broken: Vec<_> =
+                broken.map(|link| format!("{}: {}", link.file, link.target)).collect();
+            assert!(broken.is_empty(), "no such file or heading in the packages: {broken:#?}");
+            assert!(links.len() > 20, "only {} links were found", links.len());
+        }
+    }
+
+    struct Link {
+        file: String,
+        /// The page to which the target is relative; empty for the root.
+        base: String,
+        target: String,
     }
 
     #[test]
     fn links_of_the_manual_work_in_packages() {
-        let root =
-            Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("xtask lies in dev");
-        let pages = pages(root).expect("the pages").into_iter();
-        let pages: BTreeMap<String, String> = pages
-            .map(|page| (page.clone(), fs::read_to_string(root.join(&page)).expect("a page")))
-            .collect();
-        let mut count = 0;
-        for (page, text) in pages.iter().filter(|(page, _)| page.ends_with(".md")) {
-            let prose: String = text.split('`').step_by(2).collect();
-            let links = prose
-                .split("](")
-                .skip(1)
-                .filter_map(|rest| rest.split_once(')'))
-                .map(|(link, _)| link);
-            for link in links.filter(|link| !link.contains("://")) {
-                let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-                let mut place: Vec<&str> = page.split('/').collect();
-                if !file.is_empty() {
-                    place.pop();
-                }
-                for step in file.split('/').filter(|step| !step.is_empty()) {
-                    match step {
-                        ".." => _ = place.pop(),
-                        _ => place.push(step),
-                    }
-                }
-                let target = pages
-                    .get(&place.join("/"))
-                    .unwrap_or_else(|| panic!("{page}: {link} is not shipped"));
-                assert!(
-                    anchor.is_empty() || anchors(target).iter().any(|known| known == anchor),
-                    "{page}: {link} has no such heading"
-                );
-                count += 1;
+        let (installed, mut links) = (Installed::new(), Vec::new());
+        for (path, page) in installed.0.iter().filter(|(path, _)| path.ends_with(".md")) {
+            let text = page.plain_text();
+            let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+            for target in targets.filter(|target| !target.contains("://")) {
+                links.push(Link { file: path.clone(), base: path.clone(), target: target.into() });
             }
         }
-        assert!(count > 50, "only {count} links were found");
+        installed.assert_resolved(&links);
+    }
+
+    #[test]
+    fn references_in_source_and_packaging_lead_to_the_manual() {
+        let directories = "capi compat-tests crates dev docs examples oxkeeper packaging server";
+        let mut files: Vec<String> = directories.split(' ').flat_map(manual::files).collect();
+        files.extend(["Cargo.toml", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(String::from));
+        let is_delimiter = |c: char| !c.is_ascii_alphanumeric() && !"/.#-_".contains(c);
+        let mut links = Vec::new();
+        for file in files {
+            let text = manual::read(&file);
+            let paths = text
+                .match_indices("docs/")
+                .filter_map(|(at, _)| text[at..].split(is_delimiter).next());
+            for path in paths.filter(|path| path.contains(".md")) {
+                let target = path.trim_end_matches('.').into();
+                links.push(Link { file: file.clone(), base: String::new(), target });
+            }
+        }
+        for name in RELEASED {
+            let target = format!("docs/{name}.md");
+            links.push(Link { file: "version 0.2.0".into(), base: String::new(), target });
+        }
+        Installed::new().assert_resolved(&links);
     }
 }
