@@ -1,12 +1,14 @@
-//! Follows `docs/migrate.md` as an operator does: runs the `sh` blocks of its sections, unchanged,
-//! on the members of an ensemble. The servers are daemons of `zkServer.sh`, so [`Ensemble`] only
-//! writes their configurations.
+//! Follows `docs/start/migrate.md` as an operator does: runs the `sh` blocks of its sections,
+//! unchanged, on the members of an ensemble. The servers are daemons of `zkServer.sh`, so
+//! [`Ensemble`] only writes their configurations.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use oxkeeper_testkit::manual::Page;
 
 use crate::ensemble::Ensemble;
 use crate::subject::{
@@ -26,13 +28,9 @@ const BLOCK_LIMIT: &str = "300s";
 
 /// Returns the fenced blocks of one language in a section of the guide.
 pub fn blocks(section: &str, language: &str) -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("docs/migrate.md")).expect("the guide");
-    let (_, text) = page.split_once(&format!("\n## {section}\n")).expect("the section");
-    let fenced = text.split("\n## ").next().unwrap_or_default().split("```").skip(1).step_by(2);
-    let found: Vec<String> = fenced
-        .filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'))
-        .map(|block| block.lines().map(|line| format!("{}\n", line.trim_start())).collect())
-        .collect();
+    let page = Page::read("docs/start/migrate.md");
+    let blocks = page.examples(language).filter(|block| block.section == section);
+    let found: Vec<String> = blocks.map(|block| block.text.clone()).collect();
     assert!(!found.is_empty(), "{section} has no block of {language}");
     found
 }

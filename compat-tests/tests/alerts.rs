@@ -142,11 +142,11 @@ fn each_finding_has_an_alert_and_advice() {
         .filter(|line| line.contains("oxkeeper_findings{"))
         .flat_map(|line| line.split(['"', '|']))
         .collect();
-    let manual = read("docs/troubleshooting.md");
+    let manual = read("docs/reference/health-checks.md");
     for kind in Kind::ALL {
         let name = kind.name();
         assert!(watched.contains(name) || WITHOUT_OWN_ALERT.contains(kind), "{name} has no alert");
-        assert!(manual.contains(&format!("`{name}`")), "{name} is not in troubleshooting.md");
+        assert!(manual.contains(&format!("`{name}`")), "{name} is not in health-checks.md");
     }
 }
 

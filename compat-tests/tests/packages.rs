@@ -512,6 +512,7 @@ fn the_tarball_runs_as_apaches_does() {
         "bin/zkCli.sh",
         "conf/zoo_sample.cfg",
         "docs/operations.md",
+        "docs/operate/monitor.md",
         "share/man/man1/oxkeeper.1.gz",
         "share/man/man5/zoo.cfg.5.gz",
         "LICENSE.txt",

@@ -133,10 +133,9 @@ fn import_warns_of_them_and_can_skip_them() {
 
 #[test]
 fn the_documented_setup_works_without_a_warning() {
-    let page = oxkeeper_compat_tests::subject::workspace().join("docs/clickhouse.md");
-    let page = std::fs::read_to_string(page).expect("the manual");
-    let lines = page.lines().skip_while(|line| !line.starts_with("    "));
-    let settings = lines.map_while(|line| line.strip_prefix("    ")?.split_once('='));
+    let page = oxkeeper_testkit::manual::Page::read("docs/operate/clickhouse.md");
+    let example = page.examples("properties").next().expect("the setup");
+    let settings = example.text.lines().filter_map(|line| line.split_once('='));
     let options = settings.fold(Options::usual(), |options, (key, value)| options.line(key, value));
     let server = Server::start(oxkeeper_compat_tests::subject::Subject::Oxkeeper, &options);
     let flags = run(&server, "4lw ftfl SERVER").output;

@@ -1,4 +1,4 @@
-//! The programs in `examples`, built and run with the commands that `docs/c-library.md` prints.
+//! The programs in `examples`, built and run with the commands of `docs/reference/c-library.md`.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,10 +16,11 @@ const LOCK: &str = "/my-lock";
 
 /// Returns the blocks of commands in the manual that begin with a text.
 pub fn printed(beginning: &str) -> Vec<String> {
-    let page = fs::read_to_string(workspace().join("docs/c-library.md")).expect("the page");
-    let blocks = page.split("\n\n").filter_map(|block| block.strip_prefix("    "));
-    let wanted = blocks.filter(|block| block.starts_with(beginning));
-    wanted.map(|block| block.trim_end().replace("\n    ", "\n")).collect()
+    let page = oxkeeper_testkit::manual::Page::read("docs/reference/c-library.md");
+    let wanted = page.examples("sh").filter(|block| block.text.starts_with(beginning));
+    let found: Vec<String> = wanted.map(|block| block.text.trim_end().to_owned()).collect();
+    assert!(!found.is_empty(), "no block begins with {beginning}");
+    found
 }
 
 /// Returns the command that runs a script on the packages that were unpacked in a directory.

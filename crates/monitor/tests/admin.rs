@@ -153,8 +153,9 @@ fn a_leader_shows_its_proposals() {
 
 #[test]
 fn the_reference_lists_every_endpoint_and_no_other() {
-    let rows =
-        include_str!("../../../docs/admin-api.md").lines().filter(|line| line.starts_with("| `"));
+    let rows = include_str!("../../../docs/reference/admin-api.md")
+        .lines()
+        .filter(|line| line.starts_with("| `"));
     let first_cells = rows.filter_map(|row| row.split('|').nth(1));
     let listed: BTreeSet<&str> =
         first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
