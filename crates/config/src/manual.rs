@@ -1,4 +1,4 @@
-//! Renders `docs/configuration.md` from the table of options.
+//! Renders `docs/reference/configuration.md` from the table of options.
 
 use std::fmt::{self, Write as _};
 
@@ -10,22 +10,23 @@ use crate::value::Kind;
 const HEAD: &str = "\
 # Configuration
 
-<!-- Generated from crates/config/src/rows. To regenerate it:
-     OXKEEPER_BLESS=1 cargo test -p oxkeeper-config --test manual -->
-
 Oxkeeper reads ZooKeeper's `zoo.cfg` and system properties, with the defaults of ZooKeeper 3.9.
 A standalone server needs two lines:
 
-    dataDir=/var/lib/zookeeper
-    clientPort=2181
+```properties
+dataDir=/var/lib/zookeeper
+clientPort=2181
+```
 
-A member of an ensemble also needs its number in the file `myid` in `dataDir`, and these:
+A member of an ensemble also needs its server ID in the file `myid` in `dataDir`, and these options:
 
-    initLimit=10
-    syncLimit=5
-    server.1=zk1.example.org:2888:3888
-    server.2=zk2.example.org:2888:3888
-    server.3=zk3.example.org:2888:3888
+```properties
+initLimit=10
+syncLimit=5
+server.1=zk1.example.org:2888:3888
+server.2=zk2.example.org:2888:3888
+server.3=zk3.example.org:2888:3888
+```
 ";
 
 const SYNTAX_TITLE: &str = "How to set an option";
@@ -36,41 +37,41 @@ value wins.
 
 A property is given as `-Dname=value`, on the command line or in the environment variables
 `SERVER_JVMFLAGS` and `JVMFLAGS`. Both may name `@file` argument files. Other JVM flags are ignored.
-As in Java, `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` supply defaults, and `_JAVA_OPTIONS` overrides.
+As in ZooKeeper, `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` supply defaults, and `_JAVA_OPTIONS` overrides.
 
 | Column *Where* | The option is set |
 |---|---|
 | file | only in `zoo.cfg` |
-| file, -D | in `zoo.cfg`, or as `-Dzookeeper.<name>=value`. `zoo.cfg` wins, as in Java |
+| file, -D | in `zoo.cfg`, or as `-Dzookeeper.<name>=value`. `zoo.cfg` wins, as in ZooKeeper |
 | file, -D, -D bare | in either of those ways, or as `-D<name>=value`, which both override |
-| -D bare | only as `-D<name>=value`, without `zookeeper.`. As in Java, not in `zoo.cfg` |
+| -D bare | only as `-D<name>=value`, without `zookeeper.`. As in ZooKeeper, not in `zoo.cfg` |
 
-A standalone server ignores the options marked *Ensemble only*, as in Java.
+A standalone server ignores the options marked *Ensemble only*, as in ZooKeeper.
 
 Without any configuration, the server runs standalone on port 2181 with its data in `./data`. Its
 `tickTime` is then 2000 ms, as in ZooKeeper's sample file. In a `zoo.cfg` the default is 3000 ms.
 
 Mistakes are handled as follows:
 
-- A value that Java refuses stops the server with exit code 2. The message names the file, the line
+- A value that ZooKeeper rejects stops the server with exit code 2. The message names the file, the line
   and the allowed values.
-- A value that Java silently reads as something else is read the same way, with a warning. For
+- A value that ZooKeeper silently reads as something else is read the same way, with a warning. For
   example, `skipACL=true` means `no`, because only `yes` enables it.
-- A space and `# a comment` after a number or a boolean is dropped with a warning; Java refuses it.
-  After a path it is dropped if only the path without it exists, or if only that directory has
-  `version-2` or `myid` in it. If both have, the path with the comment counts, as in Java, and a
-  warning names the other one.
-- A path that is not ASCII is read as ISO-8859-1, as in Java. It is read as UTF-8 if only that
-  directory has `version-2` or `myid` in it. Both cause a warning: write such paths with `\\uXXXX`.
+- A trailing ` # comment` after a number or a boolean is ignored with a warning; ZooKeeper rejects it.
+- After a path, ZooKeeper treats such a comment as part of the path. Oxkeeper ignores the comment if
+  only the shorter path exists, or if only that directory contains `version-2` or `myid`. If both
+  directories do, it uses the longer path and warns about the other.
+- A non-ASCII path is decoded as ISO-8859-1, as in ZooKeeper, unless only its UTF-8 reading names a
+  directory with `version-2` or `myid`. Either case causes a warning: write such paths with `\\uXXXX`.
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 
 const WORDS_TITLE: &str = "Four-letter words";
 const WORDS: &str = "\
-`4lw.commands.whitelist` says which words are answered. Send one to the client port:
+`4lw.commands.whitelist` lists the enabled four-letter commands. Send one to the client port:
 `echo srvr | nc localhost 2181`.
 
-| Word | Answer |
+| Command | Response |
 |---|---|";
 
 /// A section at the end of the page, with the options of all subjects that have one status.
@@ -84,7 +85,7 @@ const APPENDICES: [Appendix; 3] = [
     Appendix {
         title: "Unsupported security options",
         introduction: "If one of these is enabled, the server exits with code 2 rather than run \
-                       without the protection that was asked for. Those for the client port count \
+                       without the requested security setting. Those for the client port apply \
                        only if a client port accepts TLS.",
         has: |status| matches!(status, Status::Protective(_)),
     },
@@ -103,7 +104,7 @@ const APPENDICES: [Appendix; 3] = [
     },
 ];
 
-/// Returns the text of `docs/configuration.md`.
+/// Returns the text of `docs/reference/configuration.md`.
 #[must_use]
 pub fn render_markdown() -> String {
     let mut page = String::new();
