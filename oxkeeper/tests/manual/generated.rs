@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Instant;
 
 use oxkeeper_monitor::metrics::{Exporter, Gauge, GaugeValues, Metrics, prometheus};
@@ -143,7 +143,7 @@ fn scrape_a_leader() -> String {
         fs::write(directory.path().join(name), text).expect(name);
     }
     let mut command = Command::new(BINARY);
-    command.arg("zoo.cfg").current_dir(&directory).env_clear().stdout(Stdio::null());
+    command.arg("zoo.cfg").current_dir(&directory).env_clear().env("RUST_LOG", "error");
     let mut server = ChildGuard::spawn(&mut command);
     let scrape = || {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, admin))?;
