@@ -113,9 +113,22 @@ fn the_metrics_page_is_current() {
         } else {
             1
         };
-        sections[section] += &format!("| `{name}` | {kind} | {help} |\n");
+        let labels = labels(&scraped, name);
+        sections[section] += &format!("| `{name}{labels}` | {kind} | {help} |\n");
     }
     assert_current("metrics.md", &format!("{METRICS}{}", sections.concat()));
+}
+
+/// Returns the label names of a metric, as in `{rule,mode}`. Those of ZooKeeper's metrics are left
+/// out, because an idle server has no samples of most.
+fn labels(scraped: &str, name: &str) -> String {
+    let mut samples = scraped.lines().filter(|line| line.starts_with("oxkeeper_"));
+    let labelled = samples
+        .find_map(|line| line.strip_prefix(name)?.trim_start_matches("_sum").strip_prefix('{'));
+    labelled.map_or_else(String::new, |rest| {
+        let names: Vec<_> = rest.split("\",").filter_map(|pair| pair.split('=').next()).collect();
+        format!("{{{}}}", names.join(","))
+    })
 }
 
 /// Renders the table of metrics, since no single server has the gauges of every role.

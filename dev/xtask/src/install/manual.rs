@@ -27,7 +27,7 @@ fn pages(root: &Path) -> Result<Vec<String>, String> {
         let files = files_below(&root.join(directory), super::BUILT_EXAMPLES)?;
         pages.extend(files.iter().map(|name| format!("{directory}/{name}")));
     }
-    for directory in ["", "packaging/"] {
+    for directory in ["", "capi/", "compat-tests/clients/", "packaging/"] {
         let names = names_in(&root.join(directory))?.into_iter();
         pages.extend(
             names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}{name}")),
