@@ -511,6 +511,7 @@ fn the_tarball_runs_as_apaches_does() {
         "bin/oxkeeper",
         "bin/zkCli.sh",
         "conf/zoo_sample.cfg",
+        "docs/images/console.png",
         "docs/operations.md",
         "docs/operate/monitor.md",
         "share/man/man1/oxkeeper.1.gz",

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use oxkeeper_compat_tests::c_library::{output, prepared};
-use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, workspace};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 use oxkeeper_testkit::{ChildGuard, Wait};
 
 use super::{built, entries, must, text};
