@@ -30,4 +30,5 @@ systemctl start oxkeeper
 {
     printf 'create %s\n' /app /app/config /app/workers
     printf 'set /app/config version-%s\n' {1..35}
+    echo quit
 } | oxkeeper cli
