@@ -14,8 +14,8 @@ use oxkeeper_java_text::Civil;
 pub const ZOOKEEPER: &str = "3.9.6";
 /// The version of Oxkeeper.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
-/// The date without `SOURCE_DATE_EPOCH`: 2026-12-26 00:00 UTC.
-const RELEASED_EPOCH_SECONDS: i64 = 1_798_243_200;
+/// The date without `SOURCE_DATE_EPOCH`: 2026-12-29 00:00 UTC.
+const RELEASED_EPOCH_SECONDS: i64 = 1_798_502_400;
 
 /// Returns `3.9.6-<revision>, built on <date>`, as ZooKeeper's `Version` does.
 pub fn full() -> String {
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn the_text_is_zookeepers() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
-        let ours = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-12-26 00:00 UTC");
+        let ours = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-12-29 00:00 UTC");
         for (revision, built, expected) in [
             // The form of ZooKeeper's own text.
             (
