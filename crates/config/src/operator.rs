@@ -63,6 +63,8 @@ pub struct AdminConfig {
     pub rate_limiter_interval: u64,
     /// admin.snapshot.enabled.
     pub snapshot_enabled: bool,
+    /// oxkeeper.admin.snapshot.requireAuth.
+    pub snapshot_requires_auth: bool,
     /// admin.restore.enabled.
     pub restore_enabled: bool,
     /// oxkeeper.console.enabled.

@@ -162,7 +162,7 @@ impl Loader {
         for (name, is_enabled) in
             [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
         {
-            if is_open && is_enabled {
+            if is_open && is_enabled && !admin.snapshot_requires_auth {
                 self.warn(format!(
                     "the AdminServer command {name} bypasses the authentication required of \
                      clients: it accepts any user and password unless / has an ACL. Set an ACL on \

@@ -58,6 +58,13 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin().restore_enabled = v.bool())),
     }
 
+    /// Restricts the `snapshot` and `restore` commands to the super user and to users named in the
+    /// ACL of `/`. Otherwise a `world:anyone` entry admits any password. (Oxkeeper only.)
+    "oxkeeper.admin.snapshot.requireAuth" => {
+        place: FileOrProperty, kind: StrictBool, default: "false", protects: WhenTrue,
+        status: Supported(Set(|c, v| c.operator.admin().snapshot_requires_auth = v.bool())),
+    }
+
     /// The minimum time between snapshots requested through the AdminServer.
     "admin.rateLimiterIntervalInMS" => {
         place: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",

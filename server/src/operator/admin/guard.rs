@@ -106,7 +106,10 @@ pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Re
     let ids = login(attached, request, proof)
         .filter(|_| proof.matches(' ').count() < 2)
         .ok_or(WRONG_LOGIN)?;
-    has_on_root(attached, &ids, &EVERY_PERMISSION, false)
+    let admin = attached.services.config.operator.admin.as_ref();
+    let must_be_named = admin.is_some_and(|admin| admin.snapshot_requires_auth)
+        && !ids.iter().any(|identity| &*identity.scheme == "super");
+    has_on_root(attached, &ids, &EVERY_PERMISSION, must_be_named)
 }
 
 /// Authorises a leadership transfer or a log level change. `ids` receives the authenticated
