@@ -828,7 +828,10 @@ pub fn received_synchronisations(log: &str) -> Vec<Synchronisation> {
             Some(Synchronisation::Snap)
         } else if line.contains("Truncating log to get in sync with the leader") {
             Some(Synchronisation::Trunc)
+        } else if let Some((_, rest)) = line.split_once("Synchronising with leader ") {
+            synchronisation_kind(rest.split_once(" using ")?.1.split(' ').next()?)
         } else {
+            // Oxkeeper 0.2.0 and older.
             let rest = line.split_once("The leader ")?.1.split_once(" synchronises us from ")?.1;
             synchronisation_kind(rest.split_once(" with ")?.1.split(' ').next()?)
         }

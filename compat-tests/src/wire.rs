@@ -530,7 +530,7 @@ pub fn multi_errors(frame: &[u8]) -> Vec<i32> {
 }
 
 /// Renders children in their order, except for long lists, which our server sends in another order
-/// (`docs/compatibility.md`).
+/// (`docs/reference/compatibility.md`).
 fn render_children(reader: &mut Reader) -> Result<String, Short> {
     let mut names = reader.strings()?;
     names.iter_mut().filter(|names| names.len() > 1024).for_each(|names| names.sort());

@@ -725,8 +725,8 @@ fn members_know_their_ensemble() {
     let why = json(&refused)["error"].to_string();
     assert!(
         refused.status == 500
-            && why.contains("stop all of them")
-            && why.contains("restore --member"),
+            && why.contains("Stop all members")
+            && why.contains("restore --from BACKUP --config"),
         "{refused:?}"
     );
     servers.drain(1..).for_each(drop);

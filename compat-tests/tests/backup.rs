@@ -176,7 +176,7 @@ fn the_admin_server_restores_its_snapshot_and_keeps_old_files() {
     server.terminate();
     drop(stalled);
     assert!(
-        server.log_tail().contains("the server is being stopped"),
+        server.log_tail().contains("the server is shutting down"),
         "the stop waited for the upload: {}",
         server.log_tail()
     );

@@ -199,12 +199,12 @@ fn a_delayed_client_keeps_its_session_and_rules_change_while_the_server_runs() {
             let silent = Client::open(&server, 1500);
             server.wait_for_log(&format!("Expiring session {:#x}", silent.session));
         }
-        server.wait_for_log("The rate limit for path /slow is exceeded");
+        server.wait_for_log("Rate limit exceeded for path /slow:");
         let exceeded = r#"oxkeeper_rate_limit_exceeded_total{rule="path /slow",mode="delay"}"#;
         assert!((1.0..200.0).contains(&metric(admin, exceeded)));
 
         fs::write(&file, "path /slow writes=fast\n").expect("writable");
-        server.wait_for_log("line 1: \"fast\" is no rate of writes");
+        server.wait_for_log("line 1: invalid rate \"fast\" for writes");
         assert_eq!(metric(admin, "oxkeeper_rate_limits_outdated "), 1.0);
         fs::write(&file, "").expect("writable");
         (0..200).for_each(|xid| _ = delayed.take(xid));

@@ -123,8 +123,8 @@ fn play(part: impl Fn(usize, &mut Peer) + Send + Sync + 'static) -> String {
     address
 }
 
-/// Libraries that must produce the expected output. `docs/c-library.md` lists where the original
-/// does not.
+/// Libraries that must produce the expected output. `docs/reference/c-library.md` lists where the
+/// original does not.
 const BOTH: &[Implementation] = &[Implementation::Original, Implementation::Ours];
 const OURS: &[Implementation] = &[Implementation::Ours];
 

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
 
 /// The set-ups that are judged otherwise than by Java, whether we accept them, and in which
-/// versions. `docs/compatibility.md` gives the reasons.
+/// versions. `docs/reference/compatibility.md` gives the reasons.
 const DIFFERENCES: &[(&str, bool, &[&str])] = &[
     ("key ED448", false, &VERSIONS),
     ("key RSA-PSS:2048", false, &["TLSv1.2"]),
@@ -231,8 +231,8 @@ fn a_running_server_follows_its_certificate_and_its_revocation_list() {
         }
         output_within(command.args(["srvr", &format!("localhost:{port}")]), TIMEOUT).1
     };
-    assert!(health().contains("has ended (on 2021-01-01 00:00:00 UTC)"), "{}", health());
-    assert!(ask(&[]).contains("ended on 2021-01-01"), "{}", ask(&[]));
+    assert!(health().contains("expired on 2021-01-01 00:00:00 UTC"), "{}", health());
+    assert!(ask(&[]).contains("expired on 2021-01-01"), "{}", ask(&[]));
 
     std::fs::rename(&own.certificate, &ended.certificate).unwrap();
     server.wait_until("the new certificate", || !health().contains("\"certificate\""));
@@ -242,7 +242,7 @@ fn a_running_server_follows_its_certificate_and_its_revocation_list() {
     assert!(text.contains("has been revoked"), "{text}");
 
     std::fs::write(&lists, "not yet").unwrap();
-    server.wait_until("the finding", || health().contains("the file has no revocation list"));
+    server.wait_until("the finding", || health().contains("the file contains no CRL"));
     assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
     std::fs::rename(files.revoke(&root, &app), &lists).unwrap();
     server.wait_until("the new list", || !health().contains("\"certificate\""));

@@ -596,7 +596,7 @@ fn a_subtree_is_shown_exported_and_imported() {
     let imported = run(&to, &["import", &file("a"), "/copy"]);
     assert_eq!(
         imported.out.last().map(String::as_str),
-        Some("Imported 8 znodes into /copy, replaced 0, left out 0 ephemeral ones")
+        Some("Imported 8 znodes into /copy, replaced 0, skipped 0 ephemeral znodes")
     );
     let again = run(&to, &["export", "/copy", &file("b")]);
     assert_eq!(again.code, Some(0));
@@ -621,7 +621,7 @@ fn a_subtree_is_shown_exported_and_imported() {
     let replaced = run(&to, &["import", "-f", &file("a"), "/copy"]);
     assert_eq!(
         replaced.out.last().map(String::as_str),
-        Some("Imported 0 znodes into /copy, replaced 8, left out 0 ephemeral ones")
+        Some("Imported 0 znodes into /copy, replaced 8, skipped 0 ephemeral znodes")
     );
     assert_eq!(run(&to, &["get", "/copy/empty"]).out.get(1).map(String::as_str), None);
 
@@ -631,8 +631,8 @@ fn a_subtree_is_shown_exported_and_imported() {
     fs::write(directory.path.join("cut-off"), cut).expect("a file");
     for (words, reason) in [
         (["import", &file("missing"), "/x"], "No such file or directory"),
-        (["import", &file("no-export"), "/x"], "line 1: no export"),
-        (["import", &file("cut-off"), "/x"], "was cut off after 8 znodes"),
+        (["import", &file("no-export"), "/x"], "line 1: not a version 1 export"),
+        (["import", &file("cut-off"), "/x"], "is truncated after 8 znodes"),
         (["export", "/s", "/no/such/directory/file"], "No such file or directory"),
     ] {
         let printed = run(&to, &words);
@@ -756,7 +756,7 @@ fn top_shows_two_servers() {
     );
     let (code, _, reason) = picture("127.0.0.1:1");
     assert_eq!(code, Some(1));
-    assert_eq!(reason, "top: no server answers (127.0.0.1:1: Connection refused)\n");
+    assert_eq!(reason, "top: no server is responding (127.0.0.1:1: Connection refused)\n");
 }
 
 /// With the words that are allowed by default, and with the decimals of the Prometheus provider.
@@ -1009,7 +1009,7 @@ fn a_refused_word_fails_and_top_leaves_no_line_in_the_log() {
     for (word, expected, part) in [
         ("srvr", 0, "Mode: standalone"),
         ("cons", 1, "add it to 4lw.commands.whitelist"),
-        ("what", 1, "does not know the word what"),
+        ("what", 1, "does not know the command what"),
     ] {
         let (code, text) = ours(&["4lw", word, &address]);
         assert!(code == Some(expected) && text.contains(part), "{word}: {code:?} {text}");

@@ -210,7 +210,7 @@ fn bridge(admin: SocketAddr) -> (ChildGuard, u16) {
     let mut bridge =
         ChildGuard::spawn(command.arg(format!("http://{admin}")).arg(port.to_string()));
     let first = BufReader::new(bridge.stdout.take().expect("output")).lines().next();
-    assert!(matches!(&first, Some(Ok(line)) if line.contains("are at")), "{first:?}");
+    assert!(matches!(&first, Some(Ok(line)) if line.contains("Serving the MBeans")), "{first:?}");
     (bridge, port)
 }
 
@@ -376,7 +376,7 @@ fn the_jmx_bridge_serves_whom_the_client_port_would_serve() {
     let server = Server::start(Subject::Oxkeeper, &digest);
     for action in ["read", "reset"] {
         let refused = probe.ask(&format!("{action} {port}")).expect_err("no login");
-        assert!(refused.contains("SecurityException: Log in first"), "{refused}");
+        assert!(refused.contains("SecurityException: Authentication is required"), "{refused}");
     }
     assert!(probe.ask(&format!("read {port} alice wonder")).is_ok_and(|beans| !beans.is_empty()));
     drop(server);

@@ -356,7 +356,7 @@ fn a_node_that_is_set_in_time_does_not_expire() {
             Subject::Oxkeeper => assert_eq!(living.len(), before, "{subject}: {living:?}"),
             _ => assert!(
                 living.len() < before,
-                "{subject} keeps such nodes: remove the row in docs/compatibility.md"
+                "{subject} keeps such nodes: remove the row in docs/reference/compatibility.md"
             ),
         }
     }

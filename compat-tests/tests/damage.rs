@@ -100,7 +100,7 @@ fn outcome(base: &Path, name: &str, at: usize, kind: Damage) -> Option<usize> {
             "{name} {at} {kind:?}: no reason: {log}"
         );
         assert!(
-            ["restore", "Restore", "empty the version-2", "move", "Give it"]
+            ["restore", "Restore", "empty the version-2", "move", "Rename it"]
                 .iter()
                 .any(|word| log.contains(word)),
             "{name} {at} {kind:?}: no remedy: {log}"

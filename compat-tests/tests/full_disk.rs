@@ -86,7 +86,7 @@ fn a_full_disk_stops_only_writes() {
             session.reopen(address);
             load.verify_with(&mut session);
             // The snapshot at the start fails, but the server runs.
-            server.wait_for_log("could not be written, the log is kept");
+            server.wait_for_log("Failed to write snapshot");
         }
         assert_eq!(count(&server, NO_SPACE), round, "one log line for all writes");
         disk.make_room();

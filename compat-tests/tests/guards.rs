@@ -124,7 +124,7 @@ fn a_certificate_of_another_host_is_named() {
     fs::create_dir_all(directory.path.join("data")).expect("a directory");
     fs::write(directory.path.join("data/myid"), "1").expect("a file");
     let mut server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
-    let text = "of the member at 127.0.0.1 does not name that host";
+    let text = "of the server at 127.0.0.1 does not match that hostname";
     let health = four_letter(server.address(), b"hlth").expect("an answer");
     assert!(health.contains("certificate-host") && health.contains(text), "{health}");
     assert!(!logged(&mut server, text).is_empty());
@@ -199,7 +199,7 @@ fn the_console_demands_what_the_client_port_demands() {
             )),
             [200; 3]
         );
-        assert_eq!(logged(&mut server, "goes around the login").len(), 2);
+        assert_eq!(logged(&mut server, "bypasses the authentication").len(), 2);
     }
 }
 
@@ -588,13 +588,16 @@ fn stopping_a_client_is_off_by_default_needs_admin_and_is_audited() {
         assert_eq!(api(port, method, &route, fields).0, expected, "{fields:?}");
     }
     let printed = shell(&server, &format!("addauth digest bob:builder\nendsession -f {victim}\n"));
-    assert!(printed.contains("needs the permission ADMIN on /"), "{printed}");
+    assert!(printed.contains("as a user with ADMIN on /"), "{printed}");
     for (line, message) in [
-        (format!("endsession -f {victim}"), "has ended."),
-        (format!("endsession {victim}"), "There is no session"),
-        ("endsession /lock".to_owned(), "is no session id"),
-        ("disconnect 127.0.0.1:1".to_owned(), "No member has a connection of 127.0.0.1:1."),
-        ("disconnect 'a\tresult=success'".to_owned(), "Name a session"),
+        (format!("endsession -f {victim}"), "is closed."),
+        (format!("endsession {victim}"), "not found: it was closed"),
+        ("endsession /lock".to_owned(), "Invalid session id"),
+        (
+            "disconnect 127.0.0.1:1".to_owned(),
+            "No server has a client connection that matches 127.0.0.1:1.",
+        ),
+        ("disconnect 'a\tresult=success'".to_owned(), "Invalid target"),
         // The caller's own connection stays, or it would get no answer.
         ("disconnect 127.0.0.1".to_owned(), "digest:alice"),
     ] {
@@ -665,7 +668,7 @@ fn operations_are_guarded_limited_and_audited() {
     let log = logged(&mut server, "").join("\n");
     for text in [
         "znode=/meanwhile",
-        "The level of the log is OFF",
+        "Log level set to OFF",
         "ip=127.0.0.1\toperation=setLogLevel\tresult=success",
         "user=alice\tip=127.0.0.1\toperation=moveLeader\tresult=failure",
     ] {
@@ -716,7 +719,7 @@ fn protection_that_is_not_in_force_is_a_finding() {
         let server = Server::start(Subject::Oxkeeper, &options);
         let health = four_letter(server.address(), b"hlth").expect("an answer");
         let named = health
-            .split_once("asks for the protection of ")
+            .split_once("requests the security setting ")
             .and_then(|(_, rest)| rest.split(',').next());
         assert_eq!(named, option, "{health}");
     }
@@ -730,5 +733,5 @@ fn preflight_takes_the_properties_of_the_server() {
         "-Dzookeeper.audit.enable=yes",
         &server.configuration().display().to_string(),
     ]);
-    assert!(printed.contains("audit.enable=yes is wrong"), "{printed}");
+    assert!(printed.contains("audit.enable=yes is invalid"), "{printed}");
 }

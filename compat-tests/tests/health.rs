@@ -348,7 +348,7 @@ const RECOVERED: Table = &[
     (Readyz, "200 ok, "),
     (Quorumz, "200 ok, "),
     (Service, "ok, "),
-    (Log, "Health: over: "),
+    (Log, "Health: resolved: "),
 ];
 
 #[test]
@@ -362,14 +362,14 @@ fn a_member_is_killed() {
         (Mntr, "zk_oxkeeper_missing_members\t1"),
         (Mntr, "zk_synced_followers\t1"),
         (Readyz, "200 ok, leader"),
-        (Readyz, "warning: server 1 is missing since "),
+        (Readyz, "warning: server 1 is missing (since "),
         (Quorumz, "200 ok, leader"),
         (Metrics, "oxkeeper_missing_members 1.0"),
         (Metrics, "oxkeeper_findings{kind=\"member-missing\"} 1.0"),
         (Livez, "200 ok"),
         (Monitor, "\"oxkeeper_missing_members\" : 1"),
         (Log, "Health: server 1 is missing since "),
-        (Service, "leader, but server 1 is missing since "),
+        (Service, "leader, but server 1 is missing (since "),
         (Status, "warning: server 1 is missing, for "),
         (Status, "0 "),
         (Top, "server 1 is missing, for "),
@@ -405,7 +405,7 @@ fn a_member_stands_still() {
         (Readyz, "200 ok, leader"),
         (Metrics, "oxkeeper_missing_members 1.0"),
         (Log, "Health: server 1 is missing since "),
-        (Service, "leader, but server 1 is missing since "),
+        (Service, "leader, but server 1 is missing (since "),
     ];
     ward.patients[2].expect_everywhere("a follower stands still", PAUSED, || {});
     ward.ensemble.resume(0);
@@ -441,7 +441,7 @@ fn the_quorum_is_lost() {
     ward.ensemble.kill(2);
     ward.patients[0].expect_everywhere("the others are killed", NO_QUORUM, || {});
     assert!(
-        ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing since "),
+        ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing (since "),
         "{}",
         ward.patients[0].says(Readyz)
     );
@@ -554,12 +554,12 @@ fn the_disk_is_full() {
         (Hlth, "critical reads disk-full."),
         (Srvr, "Mode: standalone"),
         (Mntr, "zk_oxkeeper_serving\t0\nzk_oxkeeper_disk_full\t1"),
-        (Readyz, "503 the disk is full: reads only\ncritical: the disk is full since "),
+        (Readyz, "503 the disk is full: reads only\ncritical: the disk is full (since "),
         (Quorumz, "503 the disk is full: reads only"),
         (Livez, "200 ok"),
         (Metrics, "\noxkeeper_disk_full 1.0\n"),
         (Log, "Health: the disk is full since "),
-        (Service, "reads only: the disk is full since "),
+        (Service, "reads only: the disk is full (since "),
         (Monitor, "\"oxkeeper_disk_full\" : 1"),
         (Status, "1 "),
         (Status, "critical: the disk is full, for "),
@@ -576,7 +576,7 @@ fn the_disk_is_full() {
         &[
             (Hlth, "well all."),
             (Readyz, "200 ok, standalone"),
-            (Log, "Health: over: the disk is full"),
+            (Log, "Health: resolved: the disk is full"),
         ],
         || {},
     );
@@ -722,7 +722,7 @@ fn a_certificate_ends_soon() {
         .line("ssl.clientAuth", "none");
     let (_server, patient) = alone(&directory, options);
     certificate(&file, 10);
-    const NEAR: &str = " of the port for clients is near its end (on 20";
+    const NEAR: &str = " for the client port expires soon, on 20";
     const ENDING: Table = &[
         (Hlth, "warning all certificate."),
         (Srvr, "Mode: standalone"),
@@ -737,7 +737,7 @@ fn a_certificate_ends_soon() {
         (Quorumz, "200 ok, standalone"),
         (Livez, "200 ok"),
         (Metrics, "oxkeeper_findings{kind=\"certificate\"} 1.0"),
-        (Log, "Health: the certificate \"CN=localhost\" of the port for clients is near its end"),
+        (Log, "Health: the certificate \"CN=localhost\" for the client port expires soon"),
         (Service, "standalone, but the certificate \"CN=localhost\""),
         (Service, NEAR),
     ];
@@ -754,7 +754,7 @@ fn a_certificate_ends_soon() {
         "it is renewed",
         &[
             (Hlth, "well all."),
-            (Log, "Health: over: the certificate "),
+            (Log, "Health: resolved: the certificate "),
             (Service, "ok, standalone"),
         ],
         || {},

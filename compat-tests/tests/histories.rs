@@ -67,7 +67,7 @@ fn a_server_keeps_its_data_when_the_others_start_without_it() {
     ensemble.write_configuration(0);
     start(&mut ensemble, &[1, 2]);
     ensemble.spawn(0);
-    wait_for_log(&ensemble, 0, &["Nothing was changed"]);
+    wait_for_log(&ensemble, 0, &["Its data is unchanged"]);
     stop(&mut ensemble, &[0, 1, 2]);
     [1, 2].iter().for_each(|index| ensemble.remove_data(*index));
     start(&mut ensemble, &[0, 1]);
@@ -90,7 +90,7 @@ fn a_member_of_an_earlier_ensemble_cannot_join() {
         let mut writer = SequentialWriter::open(&ensemble, 0, "anew");
         writer.write(20);
         ensemble.spawn(2);
-        wait_for_log(&ensemble, 2, &["Nothing was changed", "is less than accepted epoch"]);
+        wait_for_log(&ensemble, 2, &["Its data is unchanged", "is less than accepted epoch"]);
         writer.write(20);
         if subject == ours() {
             // Java's member would be elected now, and the others would lose their data.
@@ -117,7 +117,7 @@ fn an_emptied_member_waits_for_members_that_may_have_more() {
     stop(&mut ensemble, &[0, 2]);
     ensemble.remove_data(2);
     [1, 2].iter().for_each(|index| ensemble.spawn(*index));
-    wait_for_log(&ensemble, 2, &["this server's vote waits for it"]);
+    wait_for_log(&ensemble, 2, &["this server's vote does not count yet"]);
     assert_eq!([1, 2].map(|index| ensemble.mode(index)), [None, None]);
     start(&mut ensemble, &[0]);
     [1, 2].iter().for_each(|index| ensemble.wait_until_serving(*index));
@@ -174,7 +174,7 @@ fn a_member_without_its_history_wins_no_election() {
     stop(&mut ensemble, &[0, 2]);
     remove_history(&ensemble, 2);
     [1, 2].iter().for_each(|index| ensemble.spawn(*index));
-    wait_for_log(&ensemble, 2, &["and had reached"]);
+    wait_for_log(&ensemble, 2, &["but had reached"]);
     start(&mut ensemble, &[0]);
     [1, 2].iter().for_each(|index| ensemble.wait_until_serving(*index));
     assert_present(&ensemble, &writer.acknowledged);

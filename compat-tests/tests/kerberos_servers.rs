@@ -154,7 +154,7 @@ fn key_versions(site: &Site) {
     site.kdc.add_principal(SERVICE, "new.keytab");
     let outcome = site.whoami(&server, &site.alice());
     assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
-    server.wait_for_log("with the newest key: ");
+    server.wait_for_log("with the newest key in the keytab: ");
     server.wait_for_log("the keytab lacks the key that the KDC has used");
     // It is appended under the number of the old one, with the key of another service.
     site.kdc.add_principal("other/localhost", "new.keytab");

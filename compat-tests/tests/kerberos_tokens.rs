@@ -292,6 +292,6 @@ fn a_wrong_clock_is_named(kerberos: Kerberos) {
             .step(&fs::read(format!("{TICKETS}/{file}")).unwrap())
             .unwrap_err()
             .to_string();
-        assert!(error.contains("set the clocks of both machines"), "{error}");
+        assert!(error.contains("synchronize the clocks of both machines"), "{error}");
     }
 }

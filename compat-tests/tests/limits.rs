@@ -1,4 +1,5 @@
-//! The limits of `docs/limits.md`: input beyond one is refused, and below it memory grows linearly.
+//! The limits of `docs/reference/limits.md`: input beyond one is refused, and below it memory grows
+//! linearly.
 //! Each server runs under a cap on its memory and its processor time, which end it if it needs
 //! more. With `--nocapture` the test prints the page's table of growth.
 
@@ -104,7 +105,7 @@ fn input_beyond_a_limit_is_refused() {
     );
     let log = capped.server.log();
     assert_eq!(log.matches("set closeSessionTxn.enabled=false").count(), 1, "{log}");
-    assert_eq!(log.matches("Set quotas on the znodes below the root").count(), 1, "{log}");
+    assert_eq!(log.matches("Set quotas on znodes below the root").count(), 1, "{log}");
     capped.must(&request::bare(op::CLOSE_SESSION));
 
     capped.connection = connect(capped.server.address(), None, 60_000).expect("a session").0;

@@ -61,7 +61,10 @@ fn an_expansion_that_outgrows_a_transaction_is_refused_before_it_is_built() {
     assert_eq!(ask(request::create("/n0", "")).0, 0, "the multi has left nothing behind");
     assert!(peak_memory_mib(&server) < 150, "{} MiB", peak_memory_mib(&server));
     assert_eq!(
-        fs::read_to_string(server.log_path()).expect("a log").matches("is refused: ").count(),
+        fs::read_to_string(server.log_path())
+            .expect("a log")
+            .matches("Rejected a request of session ")
+            .count(),
         3
     );
 }
@@ -73,7 +76,7 @@ fn one_identity_too_many_ends_its_connection_only() {
     let refusal =
         (0..10_000).map(|number| (number, ask(login(number)).0)).find(|(_, error)| *error != 0);
     assert_eq!(refusal, Some((8191, AUTH_FAILED)));
-    assert!(server.log_tail().contains("a connection may have 8192 identities"));
+    assert!(server.log_tail().contains("8192 identities per connection"));
     assert_eq!(other(request::create("/n", "")).0, 0);
 }
 

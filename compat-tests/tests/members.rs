@@ -31,7 +31,7 @@ const OBSERVER: usize = 3;
 /// servers.
 const UNSTABLE: &str = "frames: ";
 
-/// Scripts with intended differences, and their reasons (docs/compatibility.md).
+/// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).
 const KNOWN: &[(&str, &str)] = &[(
     "connect: wrong passwords at a take-over",
     "a wrong password does not close the connection that holds the session",

@@ -463,7 +463,8 @@ fn slow_requests_are_logged() {
     let line =
         log.lines().find(|line| line.contains("Slow request: ")).unwrap_or_else(|| panic!("{log}"));
     assert!(
-        line.contains("Slow request: CREA took ") && line.contains(" ms: a sync of the log took "),
+        line.contains("Slow request: CREA took ")
+            && line.contains(" ms: an fsync of the transaction log took "),
         "{line}"
     );
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/migrate.md` under a client's load, and checks what `preflight` and
+//! Runs the commands of `docs/start/migrate.md` under a client's load, and checks what `preflight` and
 //! `status` say about first starts, missing settings and split brains. CI migrates from ZooKeeper
 //! 3.4.14; `OXKEEPER_CASES` chooses other releases.
 
@@ -53,7 +53,7 @@ fn check_demands(site: &Site) {
     assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
     let agreement = if is_3_4 { "the same id, ports and role" } else { "the same members" };
     assert_eq!(output.matches(agreement).count(), 3, "{output}");
-    assert!(output.contains("this member can be stopped"), "{output}");
+    assert!(output.contains("this server can be stopped"), "{output}");
 }
 
 fn follow_the_guide(subject: Subject) {
@@ -111,12 +111,16 @@ fn a_first_start_is_no_problem() {
     let mut plan = Plan::new(&[Oxkeeper; 3], &[Oxkeeper]);
     plan.observers_are_shadows = true;
     let mut ensemble = Ensemble::new("first start", &plan);
-    assert_outcome(preflight(&ensemble.members[0].server), 0, "no member of the ensemble answers");
+    assert_outcome(
+        preflight(&ensemble.members[0].server),
+        0,
+        "no server of the ensemble is responding",
+    );
     ensemble.spawn(0);
     ensemble
         .wait_until("an answer", || status(&[ensemble.address(0)]).output.contains("not serving"));
     for index in 1..4 {
-        let own = format!("server.{} (this one) is not running", index + 1);
+        let own = format!("server.{} (this server) is not running", index + 1);
         assert_outcome(preflight(&ensemble.members[index].server), 0, &own);
         ensemble.start(index);
     }
@@ -124,7 +128,7 @@ fn a_first_start_is_no_problem() {
     let leader = ensemble.wait_for_leader();
     ensemble.kill((leader + 1) % 3);
     assert_outcome(preflight(&ensemble.members[3].server), 0, "observer");
-    assert_outcome(preflight(&ensemble.members[leader].server), 1, "which is no quorum");
+    assert_outcome(preflight(&ensemble.members[leader].server), 1, "would lose quorum");
 }
 
 #[test]
@@ -148,7 +152,7 @@ fn logs_without_a_snapshot_need_a_setting() {
     let mut server =
         Server::spawn_in(Oxkeeper, &options.line("dataLogDir", "logs"), &directory.path);
     assert_eq!(server.wait_for_exit().code(), Some(3));
-    assert_outcome(preflight(&server), 3, "holds transaction logs");
+    assert_outcome(preflight(&server), 3, "contains transaction logs");
 }
 
 #[test]
@@ -170,7 +174,7 @@ fn status_fails_on_a_member_that_runs_standalone() {
         "runs standalone, outside the ensemble",
     );
     // By itself it may be an ensemble that was reduced on purpose.
-    let finding = "its data directory is that of ensemble member 3";
+    let finding = "standalone on the data directory of ensemble member 3";
     assert_outcome(status(&[alone.address()]), 0, finding);
     assert_outcome(preflight(&alone), 0, finding);
 

@@ -325,7 +325,7 @@ fn digests(ensemble: &Ensemble, index: usize) -> Vec<String> {
         .collect()
 }
 
-/// The shadow of `docs/migrate.md`: an observer that the members' configuration does not list
+/// The shadow of `docs/start/migrate.md`: an observer that the members' configuration does not list
 /// follows them and compares digests.
 fn shadow(name: &str, java: Subject) {
     let plan = Plan { observers_are_shadows: true, ..Plan::new(&[java; 3], &[ours()]) };

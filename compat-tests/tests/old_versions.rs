@@ -274,7 +274,11 @@ fn report_follower(name: &str, old: OldRelease) {
     // 3.4 would acknowledge this one, and skip it.
     let multi = request::multi(op::MULTI, &[request::create2("/in-multi", "")]);
     succeed(&mut ReadSession::open(ensemble.address(2)), &[multi]);
-    ensemble.wait_for_log(2, &mark, "Health: server 1 runs ZooKeeper 3.4 and cannot follow");
+    ensemble.wait_for_log(
+        2,
+        &mark,
+        "Health: server 1 runs ZooKeeper 3.4 and repeatedly fails to sync",
+    );
     assert!(health(&ensemble, 2).contains("member-incompatible"));
     assert_eq!(ensemble.mode(0), None);
     // Without the delay there are hundreds of attempts by now; with it, ten take 45 s.

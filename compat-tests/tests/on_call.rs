@@ -129,7 +129,9 @@ fn a_member_that_is_down_or_runs_java_leaves_a_partial_answer() {
     assert_eq!(column(&lock["ephemerals"], "is_connected"), json!([null, true]));
     assert_eq!(column(&lock["ephemerals"], "opened_on"), json!([3, 1]));
     let printed = cli(members[0], &["who", "/lock"]).output;
-    for cause in ["2 does not answer, so its clients are unknown: it is down", "runs ZooKeeper"] {
+    for cause in
+        ["2 is not responding, so its clients are not listed: it is down", "runs ZooKeeper"]
+    {
         assert!(printed.contains(cause), "{printed}");
     }
 

@@ -942,7 +942,7 @@ fn debians_packages_are_replaced_and_restored() {
         "apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb",
     );
     assert!(
-        installed.contains("the configuration in /etc/zookeeper/conf_mine is taken over"),
+        installed.contains("using the existing configuration in /etc/zookeeper/conf_mine"),
         "{installed}"
     );
     let states = root.must(

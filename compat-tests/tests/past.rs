@@ -281,8 +281,8 @@ fn a_deleteall_is_found_and_undone() {
     output(&server, "cli -server SERVER deleteall /app");
 
     let listed = output(&server, "history --config zoo.cfg --diff --only /app");
-    let difference = "    - v1\n    \\ no line end\n    + first\n    + \\u001b[2J\\u202e\n";
-    assert!(listed.contains(difference) && listed.contains("known from zxid 0x1 "), "{listed}");
+    let difference = "    - v1\n    \\ no trailing newline\n    + first\n    + \\u001b[2J\\u202e\n";
+    assert!(listed.contains(difference) && listed.contains("starts at zxid 0x1 "), "{listed}");
     let deleteall = || {
         let changes = objects(&server, "--from DATA /app", "change");
         changes.into_iter().find(|change| change["multi"] == true).expect("the deleteall")
@@ -317,7 +317,7 @@ fn a_deleteall_is_found_and_undone() {
     refusal(&server, "cli -server SERVER set /app --file=none", 1, "none: No such file");
     refusal(&server, "cli -server SERVER import --dry-run app.json /app", 1, "`import -f`");
     let plan = output(&server, "cli -server SERVER import -f --dry-run app.json /app");
-    assert!(plan.contains("replace  /app/q  (other data)\nWould import 0"), "{plan}");
+    assert!(plan.contains("replace  /app/q  (different data)\nWould import 0"), "{plan}");
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn an_import_checks_first_accounts_for_a_failure_and_continues() {
     client.write(&request::create("/app", "new"));
     let conflict = import("import", &all);
     assert_eq!((conflict.code, &*conflict.errors), (Some(1), "Node already exists: /app\n"));
-    assert!(conflict.output.contains("exists   /app  (other data)\nNothing was imported"));
+    assert!(conflict.output.contains("exists   /app  (different data)\nNothing was imported"));
     let cut = import("import -f", all.trim_end().rsplit_once('\n').expect("lines").0);
     let orphan = import("import -f", &all.replace("/t599", "/none/t599"));
     assert_eq!((cut.code, orphan.code, count()), (Some(1), Some(1), Some("0".to_owned())));
@@ -408,12 +408,12 @@ fn an_import_tells_the_truth_about_znodes_that_exist() {
     client.write(&request::create("/c", "old"));
     client.write(&request::create_acl("/c/secret", &world(4)));
     let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/q", OPEN, 3)];
-    expect("--dry-run --skip-existing f /c", &nodes, 0, "raise 1 counters");
+    expect("--dry-run --skip-existing f /c", &nodes, 0, "raise 1 sequence counters");
     expect("--skip-existing f /c", &nodes, 0, "Imported 1 znodes");
     client.write(&request::create_flags("/c/q/n", 2));
     assert!(read("ls /c/q").contains("[n0000000003]"));
     let nodes = [("", OPEN, 0), ("/secret", OPEN, 5), ("/secret/k", OPEN, 0)];
-    expect("--skip-existing f /c", &nodes, 3, "/c/secret: the next one is unknown");
+    expect("--skip-existing f /c", &nodes, 3, "/c/secret: next sequence number is unknown");
 
     let masked = [("", "digest alice:8y0lhh/7xkdEiwhX7vo9i+/Nmzc= cdrw", 0)];
     expect("f /masked", &masked, 0, "Imported 1 znodes");
@@ -432,7 +432,7 @@ fn an_import_tells_the_truth_about_znodes_that_exist() {
     let nodes = [("", OPEN, 0), ("/first", OPEN, 0), ("/e", OPEN, 0), ("/e/k", OPEN, 0)];
     expect("--dry-run --skip-existing f /c", &nodes, 1, "would fail: /c/e is ephemeral");
     expect("--skip-existing f /c", &nodes, 1, "Nothing was imported: /c/e is ephemeral");
-    expect("f /c/e", &one, 1, "/c/e  (other data and kind)");
+    expect("f /c/e", &one, 1, "/c/e  (different data and kind)");
     expect("-f f /c/e", &one, 0, "/c/e stays an ephemeral znode");
 }
 
@@ -528,22 +528,22 @@ fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
             let mode = |name| fs::metadata(logs.join(name)).expect("a file").permissions().mode();
             assert_eq!(mode("oxkeeper.sessions"), mode("log.1"));
         } else {
-            assert!(output(&server, "history --from DATA /").contains("name it with --log-dir"));
+            assert!(output(&server, "history --from DATA /").contains("pass it with --log-dir"));
         }
 
         for (arguments, code, cause) in [
-            ("--session 0x1234", 1, "The session 0x1234 is unknown"),
-            ("--session lock", 2, "no session id"),
+            ("--session 0x1234", 1, "Session 0x1234 not found"),
+            ("--session lock", 2, "Invalid session id"),
             ("own", 2, "does not begin with /"),
             ("--export --at 2001-01-01 /", 1, "before the history"),
             ("--until 2001-01-01 /", 1, "before the history"),
             ("--export --at 01/02/2026 /", 2, "ambiguous"),
             ("--since 2026-10-25T02:30 /", 2, "ambiguous"),
             ("--since 0x5 --until 0x4 /", 2, "later than"),
-            ("--export --at 0x999 /", 1, "the history ends with"),
-            ("--since 0x999 /", 1, "the history ends with"),
-            ("--since 2026 /", 2, "the history has zxids"),
-            ("--aside none /", 2, "No logs were set aside"),
+            ("--export --at 0x999 /", 1, "the last zxid is"),
+            ("--since 0x999 /", 1, "the last zxid is"),
+            ("--since 2026 /", 2, "outside the history"),
+            ("--aside none /", 2, "Unknown --aside label"),
             ("--json --export /none", 1, "\"type\":\"error\""),
         ] {
             refusal(&server, &format!("history --config zoo.cfg {arguments}"), code, cause);
@@ -561,7 +561,7 @@ fn sessions_have_their_clients_and_ends_and_bad_input_its_cause() {
         let mut bytes = fs::read(&log).expect("the log");
         bytes[100] ^= 1;
         fs::write(&log, bytes).expect("the log");
-        let listed = refusal(&server, "history --from backup /", 1, "log.1 is damaged");
+        let listed = refusal(&server, "history --from backup /", 1, "log.1 is corrupt");
         assert!(listed.contains("--- gap from "), "{listed}");
     }
 }

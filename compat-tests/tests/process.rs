@@ -340,9 +340,8 @@ fn a_member_without_a_client_port_opens_none() {
             .stderr(fs::File::create(&log).expect("writable")),
     );
     let logged = || fs::read_to_string(&log).unwrap_or_default();
-    let is_up = || {
-        logged().contains("without a port for clients") && !listening_ports(child.id()).is_empty()
-    };
+    let is_up =
+        || logged().contains("without a client port") && !listening_ports(child.id()).is_empty();
     assert!(Wait::USUAL.holds(is_up), "{}", logged());
     let ports = listening_ports(child.id());
     drop(child);
@@ -383,7 +382,7 @@ fn oxkeeper_expires_no_session_after_its_own_pause() {
     std::thread::sleep(Duration::from_secs(6));
     send_signal(server.process_id(), "-CONT");
     // The server logs this when it looks for expired sessions for the first time after the pause.
-    server.wait_for_log("Nothing was heard or done for");
+    server.wait_for_log("Process paused for");
     connection.send(&request::create("/after", "data").frame(1));
     let reply = connection.receive(TIMEOUT).expect("an answer");
     let (xid, _, error) = header(&reply);

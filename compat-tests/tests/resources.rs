@@ -128,7 +128,11 @@ fn leaked_connections_leave_descriptors_to_files_members_and_probes() {
             .into_iter()
             .flat_map(|(port, count)| (0..count).filter_map(move |_| TcpStream::connect(port).ok()))
             .collect();
-    for text in ["Too many open files", "places of a port", "have not said who they are"] {
+    for text in [
+        "Too many open files",
+        "HTTP connection limit reached",
+        "Too many unidentified connections",
+    ] {
         wait_for(text, &log, || says(&log, text));
     }
     // Every write now needs the member that has joined since, and some need new files.
@@ -217,7 +221,7 @@ fn without_threads_probes_are_answered() {
         Some(0)
     );
     let reported =
-        fs::read_to_string(&log).expect("log").matches("no thread for a connection").count();
+        fs::read_to_string(&log).expect("log").matches("Cannot start an HTTP thread").count();
     assert_eq!(reported, 1, "one log line for all connections");
     limit_threads(10_000);
     assert_eq!(is_ruok(admin), Some(()));

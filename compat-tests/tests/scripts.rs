@@ -163,7 +163,7 @@ fn java_38_differs_where_recorded() {
     });
 }
 
-/// Scripts with intended differences, and their reasons (docs/compatibility.md).
+/// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).
 const KNOWN: &[(&str, &str)] = &[
     (
         "connect: wrong passwords at a take-over",

@@ -493,7 +493,7 @@ fn certificates_are_read_again_and_bad_ones_are_not_used() {
     fs::rename(&next, &current).expect("an exchange");
     server.wait_until("the new certificate", || subject().contains("node"));
     fs::write(new.join("key.store"), "rubbish").expect("a file");
-    server.wait_for_log("the certificates from before stay in use");
+    server.wait_for_log("The previous certificates stay in use");
     assert!(subject().contains("node"));
 }
 
@@ -532,7 +532,7 @@ fn a_start_that_fails_names_the_cause_and_no_secret() {
             "",
             "Java classes cannot be loaded",
         ),
-        ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "Revocation lists"),
+        ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "CRLs are not fetched"),
         (
             [("sasl.serverconfig", "Other"), ("tickTime", "500"), ("maxCnxns", "0")],
             &[login],

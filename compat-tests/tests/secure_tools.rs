@@ -172,7 +172,7 @@ fn what_is_wrong_is_said_on_one_line_without_secrets() {
     let with = |more: &str| tls.iter().cloned().chain([more.to_owned()]).collect::<Vec<_>>();
     let old = format!("-Dzookeeper.ssl.keyStore.location={}", store("expired.p12"));
     for (properties, cause) in [
-        (with(&old), "the password does not open"),
+        (with(&old), "wrong password for this"),
         (
             [with(&old), vec!["-Dzookeeper.ssl.keyStore.password=changeit".to_owned()]].concat(),
             "the certificate expired",
@@ -185,9 +185,9 @@ fn what_is_wrong_is_said_on_one_line_without_secrets() {
             with("-Djava.security.auth.login.config=/nonexistent/jaas.conf"),
             "/nonexistent/jaas.conf: No such file or directory",
         ),
-        (with(&server.login("guessed")), "the server refuses the user"),
-        (tls[..2].to_vec(), "the server refuses our certificate"),
-        (tls[..1].to_vec(), "the trust store has no authority"),
+        (with(&server.login("guessed")), "the server rejected the credentials"),
+        (tls[..2].to_vec(), "the server rejected the client certificate"),
+        (tls[..1].to_vec(), "not signed by a CA in the trust store"),
     ] {
         let (code, text) = server.cli(&properties, &["ls", "/"]);
         let lines = text.lines().filter(|line| line.contains(cause)).count();

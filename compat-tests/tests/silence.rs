@@ -102,7 +102,7 @@ fn one_follower_that_is_cut_off_elects_nobody() {
     let mark = ensemble.log_positions();
     for cut in [[(2, 0)].into(), [(2, 0), (0, 2)].into()] {
         network.cut_only(&cut);
-        ensemble.wait_for_log(0, &mark, "asking the voters");
+        ensemble.wait_for_log(0, &mark, "No heartbeat from ");
         load.wait_for(500, "the others go on");
         for index in ensemble.all_members() {
             assert_eq!(
@@ -172,7 +172,7 @@ fn a_planned_stop_loses_nothing() {
         load.wait_for(200, "another one leads");
         let is_without_election = ensemble
             .log_since(next, &mark)
-            .contains("No election: the last leader has handed over");
+            .contains("Skipping the election: leadership was transferred");
         assert_eq!(is_without_election, is_named, "{name}, led by server {}", next + 1);
         for index in others.iter().filter(|index| voters[**index] == OURS) {
             assert_eq!(
@@ -240,7 +240,7 @@ fn an_observer_never_passes_for_a_follower() {
     for _ in 0..40 {
         let (leader, mark) = (ensemble.wait_for_leader(), ensemble.log_positions());
         let is_back = || {
-            ensemble.log_since(3, &mark).contains("Back to the election")
+            ensemble.log_since(3, &mark).contains("Restarting leader election")
                 && ensemble.mode(3) == Some(Mode::Observer)
         };
         std::thread::scope(|scope| {

@@ -1,7 +1,7 @@
 //! Replaces the members of a running Java ensemble by ours, one by one on their own directories,
 //! and back, while kazoo, Curator and our own clients write. No acknowledged write is lost, no
 //! session expires, and clients see no error except ConnectionLoss. Also moves one directory from a
-//! standalone server to three members and back. `docs/migrate.md` describes the same steps.
+//! standalone server to three members and back. `docs/start/migrate.md` describes the same steps.
 //!
 //! `OXKEEPER_ENSEMBLE_SUBJECT`, `OXKEEPER_CASES` and `OXKEEPER_SEED`: see `mixed`.
 
@@ -36,7 +36,7 @@ fn preflight(ensemble: &Ensemble, index: usize, change: Option<(&str, &str)>) ->
 fn check_preflight(ensemble: &Ensemble, leader: usize) {
     for index in ensemble.all_members() {
         let printed = preflight(ensemble, index, None);
-        let of_leader = printed.output.contains("this member leads: exchange it last");
+        let of_leader = printed.output.contains("this server is the leader: migrate it last");
         assert!(
             printed.code == Some(0)
                 && !printed.output.contains("PROBLEM")
@@ -44,7 +44,7 @@ fn check_preflight(ensemble: &Ensemble, leader: usize) {
             "{printed:?}"
         );
         assert!(
-            printed.output.contains("all 2 other voters serve: this member can be stopped"),
+            printed.output.contains("all 2 other voters are serving: this server can be stopped"),
             "{printed:?}"
         );
         assert_eq!(printed.output.matches("the same members").count(), 3, "{printed:?}");
@@ -53,13 +53,15 @@ fn check_preflight(ensemble: &Ensemble, leader: usize) {
     let printed = preflight(ensemble, 0, Some((":3888:", ":3889:")));
     assert!(
         printed.code == Some(1)
-            && printed.output.contains("PROBLEM  server.2 means another ensemble: server.1 is "),
+            && printed
+                .output
+                .contains("PROBLEM  server.2 has a different membership: server.1 is "),
         "{printed:?}"
     );
     let printed = preflight(ensemble, 0, Some(("syncLimit=10", "syncLimit=9")));
     assert!(
         printed.code == Some(0)
-            && printed.output.contains("server.3 has syncLimit=10, this configuration 9"),
+            && printed.output.contains("server.3 has syncLimit=10, but this configuration has 9"),
         "{printed:?}"
     );
 }
@@ -73,12 +75,12 @@ fn check_preflight_without_member(ensemble: &Ensemble, away: usize) {
         printed.code == Some(1)
             && printed
                 .output
-                .contains("without this member 1 of the 2 other voters serve, which is no quorum"),
+                .contains("would lose quorum: only 1 of the 2 other voters are serving"),
         "{printed:?}"
     );
     assert!(
         printed.output.contains(&format!("server.{}: ", away + 1))
-            && printed.output.contains("nothing listens there"),
+            && printed.output.contains("connection refused. Check that"),
         "{printed:?}"
     );
 }
@@ -272,7 +274,7 @@ fn from_one_server_to_three_and_back_on_one_directory() {
     run_cases("standalone and back", named.collect(), 2, grow_and_shrink);
 }
 
-/// The procedure of `docs/backup.md`: all members are restored from one backup, and clients that
+/// The procedure of `docs/operate/backup.md`: all members are restored from one backup, and clients that
 /// have seen later states can connect.
 #[test]
 fn an_ensemble_goes_back_to_a_backup() {
@@ -329,7 +331,7 @@ fn an_ensemble_goes_back_to_a_backup() {
         };
         let refused = restore("--member");
         assert!(
-            refused.code == Some(1) && refused.errors.contains("holds a state already"),
+            refused.code == Some(1) && refused.errors.contains("already contains"),
             "{refused:?}"
         );
         let aside = directory.path.join(format!("aside{index}"));
@@ -349,7 +351,7 @@ fn an_ensemble_goes_back_to_a_backup() {
         );
         let restored = restore("--member");
         assert!(
-            restored.code == Some(0) && restored.output.contains("written and read back"),
+            restored.code == Some(0) && restored.output.contains("Restored and verified"),
             "{restored:?}"
         );
     }

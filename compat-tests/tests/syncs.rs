@@ -387,7 +387,7 @@ fn the_server_does_without_calls_that_java_does_not_need() {
         load.verify(traced.server.address());
         let log = traced.log();
         assert!(
-            log.contains("cannot be locked") && log.contains("cannot sync directories"),
+            log.contains("Cannot lock ") && log.contains("Directory fsync is not supported"),
             "{log}"
         );
         let trace = traced.finish();

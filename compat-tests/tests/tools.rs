@@ -724,11 +724,11 @@ fn backed_up_under_load(subject: Subject) {
     }
     // Impossible requests.
     for (name, extra, wanted) in [
-        ("z0", &["--to-zxid", "1"][..], "holds a state already"),
-        ("never", &["--to-zxid", "0x7fffffff00000001"], "is not there"),
-        ("never", &["--to-time", "never"], "is no time"),
+        ("z0", &["--to-zxid", "1"][..], "already contains data"),
+        ("never", &["--to-zxid", "0x7fffffff00000001"], "not found: the closest"),
+        ("never", &["--to-time", "never"], "invalid time"),
         ("never", &["--to-time", "01/02/2026"], "ambiguous"),
-        ("never", &["--to-zxid", "x"], "is no zxid"),
+        ("never", &["--to-zxid", "x"], "invalid zxid"),
     ] {
         let (_, outcome) = restore(at, name, extra);
         assert!(
@@ -799,13 +799,16 @@ fn a_backup_follows_a_source_that_is_cut() {
     // directory.
     assert!(once().output.contains(": 0 transactions and 0 snapshots"), "{:?}", once());
     let itself = run_ours(&["backup", "--once", "--from", text(&data), "--to", text(&data)], at);
-    assert!(itself.code == Some(2) && itself.errors.contains("cannot be its source"), "{itself:?}");
+    assert!(
+        itself.code == Some(2) && itself.errors.contains("must differ from the source"),
+        "{itself:?}"
+    );
     let nothing = run_ours(
         &["backup", "--once", "--from", text(&at.join("nowhere")), "--to", text(&backup)],
         at,
     );
     assert!(
-        nothing.code == Some(1) && nothing.errors.contains("is no data directory"),
+        nothing.code == Some(1) && nothing.errors.contains("is not a data directory"),
         "{nothing:?}"
     );
 }

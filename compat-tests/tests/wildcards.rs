@@ -54,6 +54,6 @@ fn the_wildcard_of_the_first_leader_does_not_become_its_address() {
         .expect("the copy was written");
     let positions = ensemble.log_positions();
     ensemble.spawn(0);
-    ensemble.wait_for_log(0, &positions, "no address of server 3 is known");
+    ensemble.wait_for_log(0, &positions, "server 3 has only the wildcard address");
     assert!(is_found(&ensemble));
 }

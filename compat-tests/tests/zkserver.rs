@@ -407,7 +407,7 @@ fn a_server_in_the_foreground_accepts_properties_and_ignores_jvm_flags() {
     let answer = four_letter((Ipv4Addr::LOCALHOST, place.port).into(), b"ruok").expect("an answer");
     assert_eq!(answer, "imok");
     let output = place.output_file();
-    assert!(output.contains("-Xmx1g is a flag of the JVM; ignored"), "{output}");
+    assert!(output.contains("Ignoring JVM flag -Xmx1g"), "{output}");
     assert_eq!(output.matches("-Xmx1g").count(), 1, "once: {output}");
     // The server replaces the shell's process, so the file contains the server's id.
     let id = place.process_id().expect("written");
@@ -525,7 +525,7 @@ fn two_servers_on_one_machine_elect_and_report_their_roles() {
     });
     let log = place.output_file();
     for port in clients {
-        assert!(log.contains(&format!("clientPort={port} # 注意端口: a comment")), "{log}");
+        assert!(log.contains(&format!("clientPort={port} # 注意端口: inline comments")), "{log}");
     }
     let names = fs::read_dir(&place.home).expect("a directory").flatten();
     let names: Vec<_> = names.map(|entry| entry.file_name()).collect();
@@ -689,7 +689,7 @@ fn unusable_directories_are_reported_before_a_start() {
     };
     let empty = check();
     assert!(
-        empty.code == Some(0) && empty.output.contains("does not exist: a start makes it"),
+        empty.code == Some(0) && empty.output.contains("does not exist: the server will create it"),
         "{empty:?}"
     );
     let started = place.script("zkServer.sh", &["start"], &[]);
@@ -714,7 +714,7 @@ fn unusable_directories_are_reported_before_a_start() {
     fs::write(&snapshot, bytes).expect("writable");
     let damaged = check();
     assert!(
-        damaged.code == Some(1) && damaged.output.contains("PROBLEM  no snapshot can be used"),
+        damaged.code == Some(1) && damaged.output.contains("PROBLEM  no valid snapshot"),
         "{damaged:?}"
     );
     place.configure("zoo.cfg", "tickTime=abc\n");

@@ -146,8 +146,8 @@ fn clients_notice_neither_a_reload_nor_a_refused_one() {
     for (line, program, exit_code, words) in [
         ("tickTime=soon", PROGRAM, 1, "tickTime"),
         (&other_directory, PROGRAM, 3, "dataDir has changed"),
-        ("", "/bin/true", 1, "no verdict"),
-        ("", "/nowhere", 1, "cannot be run"),
+        ("", "/bin/true", 1, "returned no result"),
+        ("", "/nowhere", 1, "cannot execute"),
         ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
         ("4lw.commands.whitelist=srvr,ruok", PROGRAM, 0, "1 connections kept, 0 closed"),
     ] {

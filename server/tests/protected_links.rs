@@ -350,7 +350,7 @@ fn what_is_missing_for_the_protection_stops_the_start() {
             .err()
             .unwrap()
             .message
-            .contains("name it with -Djava.security.auth.login.config=FILE")
+            .contains("set -Djava.security.auth.login.config=FILE")
     );
 }
 
@@ -407,7 +407,7 @@ fn without_kerberos_keys_or_a_ticket_for_its_own_login_a_server_does_not_start()
         println!("{message}");
         assert_eq!(exit_code, 1, "{message}");
         let expected = format!(
-            "{}, section QuorumLearner, for logins between servers: Kerberos: keyTab={}: ",
+            "{}, section QuorumLearner, for quorum authentication: Kerberos: keyTab={}: ",
             jaas.display(),
             place(name)
         );

@@ -44,7 +44,7 @@ const link = async name => {
 // A server under load, whose nodes have names and data that are dangerous if interpreted as HTML.
 async function alone([base]) {
   await open(base);
-  await has('#verdict', 'All is well');
+  await has('#verdict', 'Healthy');
   await has('#summary', 'standalone');
   // The charts change under load.
   await until(() => /: [1-9][\d.,]* reads, [1-9][\d.,]* writes/.test(document.querySelector('#rates ~ .ends').textContent));
@@ -101,7 +101,7 @@ async function alone([base]) {
 
   // Data that the ACL protects is hidden until a login.
   await (await link('users')).click();
-  await has('#data-title', 'not readable for you');
+  await has('#data-title', 'permission denied');
   assert(!(await page.content()).includes('of the user'));
   await page.type('#user', 'user');
   await page.type('#password', 'password');
@@ -141,11 +141,11 @@ async function alone([base]) {
   await has('#range', '1 to 200 of 100,000');
   await page.type('#filter', '9999');
   await page.keyboard.press('Enter');
-  await has('#range', '19 names have this part');
+  await has('#range', '19 matches');
   await (await link('c0099990')).click();
   await until(() => document.querySelector('#path').value === '/many/c0099990');
   await page.goBack();
-  await has('#range', '19 names have this part');
+  await has('#range', '19 matches');
 
   // From a lock to its holder, and on to what that client owns and watches.
   await open(base, '#/tree/lock');
@@ -187,7 +187,7 @@ async function alone([base]) {
 // The leader of three members, one of which was killed.
 async function missing([base]) {
   await open(base);
-  await has('#verdict', 'Clients are served, but not all is well');
+  await has('#verdict', 'Serving clients, but needs attention');
   await has('#findings', 'is missing');
   await has('#members tr.bad', 'missing since');
   await has('#events', 'is missing');
@@ -196,7 +196,7 @@ async function missing([base]) {
   // The clients of the other member are there, and one of them can be stopped after a login.
   await page.click('#to-clients');
   await has('#connections', 'digest:elsewhere');
-  await has('#clients-missing', 'does not answer');
+  await has('#clients-missing', 'is not responding');
   await picture('clients-of-ensemble');
   await page.click('#connections a');
   await has('#ephemerals', '/held');
@@ -206,14 +206,14 @@ async function missing([base]) {
   await page.click('#log');
   await page.waitForSelector('#end', { visible: true });
   await page.click('#end');
-  await has('#client-state', 'ends when its client must have noticed');
+  await has('#client-state', 'will be closed once the client has had time to notice');
   await picture('ending');
 }
 
 // A member that has lost both others.
 async function without([base]) {
   await open(base);
-  await has('#verdict', 'Clients are not served');
+  await has('#verdict', 'Not serving clients');
   await has('#findings', 'quorum');
   assert.strictEqual(await page.$$eval('#members tr.bad', rows => rows.length), 2);
   await has('#events', 'no ');
@@ -222,7 +222,7 @@ async function without([base]) {
 
 async function full([base]) {
   await open(base);
-  await has('#verdict', 'Clients can only read');
+  await has('#verdict', 'Serving reads only');
   await has('#findings', 'full');
   await picture('disk-full');
 }

@@ -434,7 +434,7 @@ fn rate_limits_count_each_part_and_each_removed_znode() {
         // The second request finds the rate used up.
         client.ask(&request);
         client.ask(&request);
-        server.wait_for_log(&format!("The rate limit for path {path} is exceeded"));
+        server.wait_for_log(&format!("Rate limit exceeded for path {path}:"));
     }
 }
 

@@ -118,7 +118,7 @@ fn import_warns_of_them_and_can_skip_them() {
     assert_eq!(warnings("SERVER import --dry-run all.json /"), 2);
 
     let outcome = run(&server, "cli -server SERVER import --skip-keeper all.json /");
-    assert!(outcome.output.contains("Left out 3 znodes of /keeper"), "{outcome:?}");
+    assert!(outcome.output.contains("Skipped 3 znodes of /keeper"), "{outcome:?}");
     assert!(
         outcome.output.contains("Imported 3 znodes") && outcome.errors.is_empty(),
         "{outcome:?}"

@@ -113,7 +113,7 @@ fn handshakes_of_later_versions_are_named_in_the_log() {
                 answer.map(|it| Connected::parse(&it).expect("readable").protocol_version);
             let is_refused = is_on && protocol_version > 10;
             assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
-            let words = format!("asks for version {protocol_version} of the protocol");
+            let words = format!("requested protocol version {protocol_version},");
             server.wait_until(format!("a line with {words:?} and {setting}"), || {
                 server.log().lines().any(|line| line.contains(&words) && line.contains(setting))
             });

@@ -1,7 +1,7 @@
 //! HBase with Kerberos on HDFS with two name nodes, as such clusters are configured: ZooKeeper's
 //! clients log in with Kerberos over TLS, and its members do so among themselves. Certificates are
 //! renewed, and the leader and the active name node killed, while HBase works. Another test follows
-//! `docs/migrate.md` from ZooKeeper 3.5 to Oxkeeper and back under the same cluster.
+//! `docs/start/migrate.md` from ZooKeeper 3.5 to Oxkeeper and back under the same cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -280,7 +280,7 @@ fn renew_certificates(ensemble: &Ensemble, secrets: &Secrets) {
     for index in ensemble.all_members() {
         for ports in ["ssl.*", "ssl.quorum.*"] {
             let expected = format!(
-                "{ports}: the files have changed, and new connections use the new certificates"
+                "Reloaded the changed {ports} files; new connections use the new certificates"
             );
             ensemble.wait_for_log(index, &mark, &expected);
         }

@@ -54,7 +54,7 @@ fn disk() {
     disk.fill();
     fs::remove_file(junk.join("gap")).expect("a file");
     patient.warns("disk-low", "the disk of /");
-    let told = [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the present rate")];
+    let told = [(Readyz, &*format!("the disk of {data} is 8")), (Readyz, "at the current rate")];
     patient.expect("the path and the time", &told, || {});
     let mut preflight = Command::new(oxkeeper_compat_tests::subject::oxkeeper_program());
     let said = preflight.arg("preflight").arg(server.configuration()).output().expect("it runs");
@@ -126,11 +126,10 @@ fn children() {
     succeed(&mut session, &creates(0..83));
     assert_eq!(patient.says(Hlth), "well all.");
     succeed(&mut session, &creates(83..84));
-    patient.warns("child-list", "the list of the children");
+    patient.warns("child-list", "the child list of");
     succeed(&mut session, &[request::read(op::CHILDREN, "/many", false)]);
     patient.warns("reply-size", "the reply to getChildren");
-    let named =
-        [(Readyz, "of znode /many takes 820.4 KiB, 80 %"), (Readyz, "/many from 127.0.0.1")];
+    let named = [(Readyz, "of znode /many is 820.4 KiB, 80 %"), (Readyz, "/many from 127.0.0.1")];
     patient.expect("path and client", &named, || {});
     succeed(&mut session, &creates(84..105));
     patient.expect("it cannot be listed", &[(Hlth, "critical all child-list")], || {});
@@ -150,7 +149,10 @@ fn data() {
     succeed(&mut session, &[request::set_acl("/secret", &[acl(31, "ip", "10.1.2.3")], -1)]);
     let address = server.address();
     for said in [patient.says(Readyz), four_letter(address, b"hlth").expect("an answer")] {
-        assert!(said.contains("(named in the server's log)") && !said.contains("secret"), "{said}");
+        assert!(
+            said.contains("(name hidden; see the server log)") && !said.contains("secret"),
+            "{said}"
+        );
     }
     succeed(&mut session, &[set(7999)]);
     patient.becomes_well();
@@ -173,7 +175,7 @@ fn ephemerals() {
     succeed(&mut session, &creates[..15]);
     assert_eq!(patient.says(Hlth), "well all.");
     succeed(&mut session, &creates[15..16]);
-    patient.warns("ephemerals", "the ephemeral znodes of");
+    patient.warns("ephemerals", "the ephemeral znode paths");
     // The warning is about the limit that is really enforced.
     assert_eq!(session.ask(&creates[16..]).last().expect("replies").0, QUOTA_EXCEEDED);
     succeed(&mut session, &[request::bare(op::CLOSE_SESSION)]);

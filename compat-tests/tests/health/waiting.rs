@@ -8,7 +8,7 @@ use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use std::fs;
 
-const VOTE_WAITS: &str = "the ensemble is older than";
+const VOTE_WAITS: &str = "this server's vote does not count";
 
 #[test]
 fn a_member_waits_or_stays_outside() {
@@ -153,7 +153,11 @@ fn another_history(is_server_right: bool) {
     let mut writer = SequentialWriter::open(&ward.ensemble, 2, "anew");
     writer.write(3);
     ward.spawn(&[0]);
-    ward.patients[0].reports("history-differs:3", "this server holds ", Clients::Refused);
+    ward.patients[0].reports(
+        "history-differs:3",
+        "this server cannot join: it has",
+        Clients::Refused,
+    );
     if is_server_right {
         // If this server ran on, the last of the others could elect it while stopping. It would
         // then wait for followers, and the emptied members would elect one of themselves.
@@ -163,7 +167,7 @@ fn another_history(is_server_right: bool) {
         ward.patients[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
         ward.spawn(&[1, 2]);
     } else {
-        ward.patients[2].reports("member-outside:1", "server 1 runs, but", Clients::Served);
+        ward.patients[2].reports("member-outside:1", "server 1 is running but", Clients::Served);
         ward.stop(&[0]);
         ward.move_aside(0);
         ward.spawn(&[0]);
@@ -180,7 +184,11 @@ fn later_epoch() {
     fs::write(ward.file(0, "version-2/acceptedEpoch"), "2000000000").expect("a file");
     ward.start(&[1, 2]);
     ward.spawn(&[0]);
-    ward.patients[0].reports("epoch-promised:3", "leader 3's epoch, ", Clients::Refused);
+    ward.patients[0].reports(
+        "epoch-promised:3",
+        "this server cannot join: leader 3's epoch, ",
+        Clients::Refused,
+    );
     ward.stop(&[0]);
     ward.move_aside(0);
     ward.spawn(&[0]);
@@ -195,7 +203,7 @@ fn closed_quorum_port() {
     });
     ward.start(&[1, 2]);
     ward.spawn(&[0]);
-    ward.patients[0].reports("leader-unreachable:3", "server 3 offers the", Clients::Refused);
+    ward.patients[0].reports("leader-unreachable:3", "server 3 won the election", Clients::Refused);
     ward.stop(&[0]);
     ward.ensemble.write_configuration(0);
     ward.spawn(&[0]);
@@ -214,7 +222,7 @@ fn same_number() {
     });
     fs::write(ward.file(3, "myid"), "3").expect("a file");
     ward.spawn(&[3]);
-    ward.patients[3].reports("link-refused:2", "server 2 closes each link", Clients::Refused);
+    ward.patients[3].reports("link-refused:2", "server 2 closes every quorum", Clients::Refused);
     ward.patients[1].expect("the leader says why", &[(Log, "correct the myid file")], || {});
     ward.stop(&[3]);
     ward.ensemble.write_configuration(3);
@@ -233,7 +241,7 @@ fn moved() {
     let (old, new) = (format!("{host}:2888:3888"), format!("{host}:2889:3889"));
     ward.edit_configuration(2, |text| text.replace(&old, &new));
     ward.spawn(&[1, 2]);
-    ward.patients[2].reports("address-differs:2", "server 2 has a later", Clients::Refused);
+    ward.patients[2].reports("address-differs:2", "server 2 has a newer", Clients::Refused);
     ward.start(&[0]);
     ward.ensemble.wait_until_serving(2);
     let mut session = ReadSession::open(ward.ensemble.address(0));
@@ -269,7 +277,7 @@ fn full_leader() {
     ward.patients[1].expect("two followers are a quorum", &[(Quorumz, "200 ")], || {});
     ward.ensemble.kill(0);
     for patient in &ward.patients[1..] {
-        patient.reports("writes-stalled", "writes do not complete", Clients::Reading);
+        patient.reports("writes-stalled", "writes are stalled", Clients::Reading);
     }
     ward.spawn(&[0]);
     for index in [1, 3] {
@@ -284,7 +292,7 @@ fn full_follower() {
     let directory = TemporaryDirectory::new();
     let disk = SmallDisk::mount(directory.path.join("small"));
     let ward = with_full_disk("full follower", 0, &disk);
-    ward.patients[0].reports("awaiting-disk", "this member takes part in no", Clients::Refused);
+    ward.patients[0].reports("awaiting-disk", "this server cannot vote", Clients::Refused);
     let only = [(Hlth, "critical none disk-full awaiting-disk.")];
     ward.patients[0].expect("nobody else is blamed", &only, || {});
     ward.patients[1].expect("the others go on", &[(Quorumz, "200 ")], || {});
@@ -300,11 +308,11 @@ fn hanging_sync() {
     std::thread::scope(|scope| {
         // The first writes may be faster than strace attaches.
         scope.spawn(|| {
-            while !server.log().contains("Health: writes do not complete") {
+            while !server.log().contains("Health: writes are stalled") {
                 session.ask(&[request::set_data("/", None, -1)]);
             }
         });
-        patient.reports("writes-stalled", "writes do not complete", Clients::Reading);
+        patient.reports("writes-stalled", "writes are stalled", Clients::Reading);
         drop(hang);
     });
     patient.expect("the sync has ended", &[(Quorumz, "200 ")], || {});

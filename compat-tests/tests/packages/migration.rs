@@ -1,5 +1,5 @@
 //! Migrates one member of a ZooKeeper ensemble with the packages and rolls it back, under a booted
-//! systemd and with the commands of `docs/install-upgrade.md`. The other two members stay on
+//! systemd and with the commands of `docs/start/migrate-packages.md`. The other two members stay on
 //! ZooKeeper.
 
 use std::cell::Cell;
@@ -175,7 +175,7 @@ impl Machine {
         self.set_unit("Environment=SERVER_JVMFLAGS=-Djute.maxbuffer=10M");
         assert_problem(2, "jute.maxbuffer=10M");
         self.set_unit("");
-        self.expect(&format!("{PREFLIGHT} --members || true"), "server.1 (this one)");
+        self.expect(&format!("{PREFLIGHT} --members || true"), "server.1 (this server)");
         self.expect(PREFLIGHT, "zoo.cfg can be read");
         assert_eq!(self.root.must("find /run -name 'oxkeeper-preflight*'"), "");
     }

@@ -162,5 +162,5 @@ fn an_alternative_name_is_the_identity_on_every_port() {
         let answer = by_http(key);
         assert!(answer.contains("/own") && !answer.contains("treasure"), "{answer}");
     }
-    server.wait_for_log("gives no identity: 2 of its alternative names match");
+    server.wait_for_log("has no usable x509 identity: 2 of its subject alternative names match");
 }

@@ -145,7 +145,7 @@ fn members_repair_their_logs_in_an_election() {
     files_named(first, "log.").iter().for_each(|log| fs::remove_file(log).expect("a log"));
     files_named(second, "log.").iter().for_each(|log| fs::write(log, "").expect("a log"));
     ensemble.kill(2);
-    (0..2).for_each(|index| ensemble.members[index].server.wait_for_log("complete again"));
+    (0..2).for_each(|index| ensemble.members[index].server.wait_for_log("intact again"));
     (0..2).for_each(|index| ensemble.kill(index));
     (0..2).for_each(|index| ensemble.spawn(index));
     let leader = ensemble.wait_for_leader_among(&[0, 1]);
@@ -198,7 +198,7 @@ fn a_leader_that_cannot_log_gives_up_the_leadership() {
 
     let value = "x".repeat(1_000_000);
     (0..34).for_each(|n| client.must(&request::create(&format!("/large/{n}"), &value)));
-    leader.wait_for_log("giving up the leadership");
+    leader.wait_for_log("MiB of transactions are waiting");
     let successor = ensemble.wait_for_leader_among(&[0, 1]);
     assert_has(&ensemble.members[successor].server, &["/large/33"]);
 }

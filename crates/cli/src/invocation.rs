@@ -215,10 +215,10 @@ mod tests {
                 "-Djava.security.auth.login.config=/x",
                 "java.security.auth.login.config=/x: No such file or directory",
             ),
-            ("-Dzookeeper.sasl.clientconfig=Client", "no JAAS file is named"),
+            ("-Dzookeeper.sasl.clientconfig=Client", "no JAAS file is configured"),
             (
                 "-Dzookeeper.client.secure=yes",
-                "zookeeper.client.secure=yes: it is neither true nor false",
+                "zookeeper.client.secure=yes: invalid value; use true or false",
             ),
             ("-Dzookeeper.client.secure=1", "zookeeper.client.secure=1: "),
             ("-Dzookeeper.sasl.client=on", "zookeeper.sasl.client=on: "),

@@ -372,11 +372,11 @@ fn what_is_wrong_is_named_with_exit_code_2() {
         ("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1", "", "zoo.cfg:5: Server 2 is not in a group"),
         ("server.1=a:1:2\nserver.2=b:1:2\nweight.1=x", "", "zoo.cfg:5: weight.1"),
         ("server.1=a:1:2\ngroup.1=1\ndynamicConfigFile=/d", "", "/d cannot be read"),
-        ("standaloneEnabled=false", "", "standaloneEnabled=false without"),
-        ("server.1=a:1:2:observer", "", "observers without an ensemble"),
-        ("server.1=a:1:2\nserver.2=b:1:2:observer", "", "observers without an ensemble"),
-        ("server.1=foo", "", "zoo.cfg:3: server.1=foo is wrong"),
-        ("server.x=a:1:2", "", "server.x=a:1:2 is wrong"),
+        ("standaloneEnabled=false", "", "standaloneEnabled=false requires"),
+        ("server.1=a:1:2:observer", "", "observers are configured without"),
+        ("server.1=a:1:2\nserver.2=b:1:2:observer", "", "observers are configured without"),
+        ("server.1=foo", "", "zoo.cfg:3: server.1=foo is invalid"),
+        ("server.x=a:1:2", "", "server.x=a:1:2 is invalid"),
         ("server.1=a:1:2\ndynamicConfigFile=/d", "", "/d cannot be read"),
     ] {
         let error =
@@ -500,7 +500,7 @@ fn a_member_without_a_port_for_clients_is_warned_of() {
     assert!(!loaded.config.ensemble.unwrap().takes_clients);
     assert!(
         loaded.notices.iter().any(|notice| notice.level == Level::Warn
-            && notice.message.contains("no client can connect"))
+            && notice.message.contains("clients cannot connect"))
     );
 }
 
@@ -589,7 +589,7 @@ fn what_is_odd_is_warned_of() {
         ("digest.enabled=", "", "digest.enabled is empty; using false"),
         ("audit.impl.class=my.Logger", "", "audit.impl.class=my.Logger is not supported yet"),
         ("IPAuthenticationProvider.usexforwardedfor=true", "", "The header is never trusted"),
-        ("server.1=a:1:2", "", "runs standalone"),
+        ("server.1=a:1:2", "", "running standalone"),
         ("clientPort=2182", "", "clientPort is already set on line 2"),
         ("DigestAuthenticationProvider.superDigest=hunter2", "", "is not in the form user:hash"),
     ] {
@@ -958,7 +958,7 @@ fn the_dynamic_files_give_members_and_versions() {
             "version is not allowed in a dynamic configuration",
         ),
         ("zoo.cfg.dynamic.10000000a", "server.1=a:1:2\nclientPort=5", "clientPort is not allowed"),
-        ("zoo.cfg.dynamic.next", "server.1=a", "zoo.cfg.dynamic.next: server.1=a is wrong"),
+        ("zoo.cfg.dynamic.next", "server.1=a", "zoo.cfg.dynamic.next: server.1=a is invalid"),
     ] {
         let mut files = files.to_vec();
         files.push((file, text));
@@ -981,7 +981,7 @@ fn the_dynamic_files_give_members_and_versions() {
 fn a_member_that_cannot_be_one_does_not_start() {
     for (my_id, lines, exit_code, part) in [
         ("9", "", 1, "My id 9 not in the peer list"),
-        ("x", "", 2, "myid:1: \"x\" is wrong"),
+        ("x", "", 2, "myid:1: \"x\" is invalid"),
         ("", "", 2, "myid:1"),
         ("255", "server.255=d:1:2\nextendedTypesEnabled=true", 2, "Cannot be larger than 254"),
         ("1", "initLimit=0", 2, "initLimit is not set"),
@@ -1024,25 +1024,25 @@ fn a_member_that_cannot_be_one_does_not_start() {
 #[test]
 fn what_is_odd_about_an_ensemble_is_warned_of() {
     for (my_id, lines, part) in [
-        ("1", "", "2 servers that vote: none of them may fail"),
+        ("1", "", "2 voting servers tolerate no failure"),
         (
             "1",
             "server.4=d:1:2\nserver.5=e:1:2",
-            "4 servers that vote tolerate no more failures than 3",
+            "4 voting servers tolerate no more failures than 3",
         ),
         (
             "1",
             "peerType=observer",
-            "peerType=observer does not fit the list of servers, by which this is a participant",
+            "peerType=observer conflicts with the server list; using the listed role, participant",
         ),
         (
             "3",
             "",
-            "peerType=participant does not fit the list of servers, by which this is a observer",
+            "peerType=participant conflicts with the server list; using the listed role, observer",
         ),
         ("1000", "server.1000=a:1:2", "myid 1000 is not from 0 to 255"),
         ("1", "electionPortBindRetry=-5", "taken as 3"),
-        ("1", "oraclePath=/o\ngroup.1=1:2", "with groups it has no effect"),
+        ("1", "oraclePath=/o\ngroup.1=1:2", "has no effect with groups"),
         (
             "1",
             "audit.impl.class=org.example.Log",

@@ -17,8 +17,8 @@ const HEAD_BYTES: usize = CHECKSUM_BYTES + 4;
 /// Returns whether the reason for a refused start names such a record.
 pub fn is_undecidable(disk: &dyn Disk, reason: &str) -> bool {
     let record = || {
-        let (before, after) = reason.split_once(": the record (its checksum does not fit) at ")?;
-        let offset = after.strip_prefix("offset ")?.split(' ').next()?.parse().ok()?;
+        let (before, after) = reason.split_once(": record checksum mismatch at ")?;
+        let offset = after.strip_prefix("offset ")?.split([';', '.']).next()?.parse().ok()?;
         let log = disk.read(&layout::path_of(disk, before.rsplit(' ').next()?)).ok()?;
         Some((log, offset))
     };

@@ -298,7 +298,7 @@ fn push_histogram(
     family.push("_count", &[label], count);
 }
 
-/// Returns whether the server is well, for alerts.
+/// Returns whether the server is healthy, for alerts.
 #[must_use]
 pub fn health(health: &Health, version: &str) -> Vec<Family> {
     let gauge = |name: &str, help: &str| Family::new(name, "gauge", help);
@@ -414,7 +414,7 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     ]
 }
 
-/// Returns what Prometheus' own collector shows of a process: processor time, start, files, memory.
+/// Returns what Prometheus' own collector shows of a process: CPU time, start, files, memory.
 /// What the system does not tell is left out.
 #[must_use]
 pub fn process() -> Vec<Family> {
@@ -482,7 +482,7 @@ mod tests {
         });
         let text = text(&families(&metrics));
         for lines in [
-            "# HELP znode_count Znodes, those of the server's own included.\n# TYPE znode_count \
+            "# HELP znode_count Znodes, including system znodes.\n# TYPE znode_count \
              gauge\nznode_count 5.0\n",
             "# TYPE quota_count_limit_per_namespace \
              gauge\nquota_count_limit_per_namespace{key=\"a\\\"b\\\\c\\nd\"} 7.0\n",

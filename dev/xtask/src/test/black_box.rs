@@ -76,6 +76,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("four_letter_words", &[&JAVA], &[Patient]),
     ("full_disk", &[], &[]),
     ("guards", &[&JAVA, &TLS_TOOLS], &[]),
+    ("guides", &[&NETWORK], &[Patient]),
     ("hazards", &[&JAVA], &[]),
     ("hbase", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential]),
     ("health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
