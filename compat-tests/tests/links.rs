@@ -535,7 +535,9 @@ fn a_catch_up_that_advances_outlasts_init_limit() {
     assert_eq!(ensemble.synchronisation(1, 0, &positions), Synchronisation::Snap);
     for index in [0, 1] {
         let log = ensemble.log_since(index, &positions);
-        for text in [" in time", "election: timed out", ": read timed out", "Snapshotting"] {
+        for text in
+            [" in time", "election: timed out", ": read timed out", "Lost contact", "Snapshotting"]
+        {
             assert!(!log.contains(text), "{log}");
         }
     }

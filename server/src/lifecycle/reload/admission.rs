@@ -87,7 +87,7 @@ impl<'a> Judge<'a> {
             }
         }
         if has_login && has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false {
-            return Some("the SASL authProvider has been removed");
+            return Some("the new configuration has no SASL authProvider");
         }
         let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
         if is_login_over && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
