@@ -32,7 +32,7 @@ const FIRST_READ_BYTES: usize = 4 << 10;
 
 /// The maximum size of a [`ReadBuffer`], and so of one read. It keeps a fast server from delaying
 /// writes and timers.
-const MOST_READ_BYTES: usize = 64 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;
 
 /// The buffer for reads from the socket. It grows when a read fills it.
 pub struct ReadBuffer(Vec<u8>);
@@ -429,7 +429,7 @@ impl Connection {
                 } else {
                     self.handle(Input::Received(&buffer.0[..count]));
                 }
-                if count == buffer.0.len() && count < MOST_READ_BYTES {
+                if count == buffer.0.len() && count < MAX_READ_BYTES {
                     buffer.0.resize(count * 4, 0);
                 }
             }

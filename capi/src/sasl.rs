@@ -28,7 +28,7 @@ const GET_PASSWORD: c_ulong = 0x4004;
 const GET_REALM: c_ulong = 0x4008;
 
 /// The longest password that is read, as in Apache's C client.
-const LONGEST_PASSWORD: usize = 1023;
+const MAX_PASSWORD: usize = 1023;
 
 type Pointer = *mut c_void;
 
@@ -393,7 +393,7 @@ unsafe extern "C-unwind" fn get_password(
     // SAFETY: the context is from `zoo_sasl_make_password_callbacks`, and Cyrus asks one thread at
     // a time.
     let source = unsafe { &mut *context.cast::<PasswordSource>() };
-    let mut password = [0; LONGEST_PASSWORD + 1];
+    let mut password = [0; MAX_PASSWORD + 1];
     // SAFETY: as above.
     let outcome = match unsafe { read_password(source, &mut password) } {
         Ok(length) => {
@@ -440,7 +440,7 @@ unsafe extern "C" {
 /// The source's pointers are null or valid.
 unsafe fn read_password(
     source: &PasswordSource,
-    password: &mut [u8; LONGEST_PASSWORD + 1],
+    password: &mut [u8; MAX_PASSWORD + 1],
 ) -> Result<usize, c_int> {
     if source.file.is_null() {
         if source.callback.is_some() {
@@ -452,16 +452,16 @@ unsafe fn read_password(
                 std::ptr::NonNull::new(getpass(c"Password: ".as_ptr())).ok_or(FAIL)?.as_ptr();
             std::slice::from_raw_parts_mut(text.cast::<u8>(), libc::strlen(text))
         };
-        let length = typed.len().min(LONGEST_PASSWORD);
+        let length = typed.len().min(MAX_PASSWORD);
         password[..length].copy_from_slice(&typed[..length]);
         wipe(typed);
         return Ok(length);
     }
     // SAFETY: the caller's promise.
     let path = OsStr::from_bytes(unsafe { CStr::from_ptr(source.file) }.to_bytes());
-    let mut content = Vec::with_capacity(LONGEST_PASSWORD + 1);
-    let read = File::open(path)
-        .and_then(|file| file.take(LONGEST_PASSWORD as u64).read_to_end(&mut content));
+    let mut content = Vec::with_capacity(MAX_PASSWORD + 1);
+    let read =
+        File::open(path).and_then(|file| file.take(MAX_PASSWORD as u64).read_to_end(&mut content));
     let outcome = read.map_err(|_| FAIL).and_then(|_| match source.callback {
         Some(callback) => {
             let mut length = content.len();
@@ -474,12 +474,12 @@ unsafe fn read_password(
                     length,
                     source.context,
                     password.as_mut_ptr().cast(),
-                    LONGEST_PASSWORD,
+                    MAX_PASSWORD,
                     &mut length,
                 )
             };
             match code {
-                OK if length > LONGEST_PASSWORD => Err(BUFFER_OVERFLOW),
+                OK if length > MAX_PASSWORD => Err(BUFFER_OVERFLOW),
                 OK => Ok(length),
                 code => Err(code),
             }

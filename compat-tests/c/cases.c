@@ -103,7 +103,7 @@ static void watcher(zhandle_t *handle, int type, int state, const char *path, vo
 /* Waits until a counter reaches a value. */
 static void until(const int *number, int wanted, const char *what)
 {
-    long long end = now_ms() + PATIENCE_MS;
+    long long end = now_ms() + MAX_WAIT_MS;
     int reached;
 #ifdef THREADED
     pthread_mutex_lock(&lock);

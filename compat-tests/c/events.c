@@ -67,7 +67,7 @@ int main(int count, char **arguments)
     do
         rc = zoo_create(zh, end, "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, NULL, 0);
     while (rc == ZCONNECTIONLOSS);
-    for (waited_ms = 0; !__atomic_load_n(&has_fired, __ATOMIC_ACQUIRE) && waited_ms < PATIENCE_MS; waited_ms += 10)
+    for (waited_ms = 0; !__atomic_load_n(&has_fired, __ATOMIC_ACQUIRE) && waited_ms < MAX_WAIT_MS; waited_ms += 10)
         usleep(10000);
     if (!has_fired)
         say("error WatchLost");

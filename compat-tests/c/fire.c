@@ -8,7 +8,7 @@
  */
 #include "transcript.h"
 
-enum { MOST_HANDLES = 200, OUTSTANDING = 10, FINAL_MS = 30000 };
+enum { MAX_HANDLES = 200, OUTSTANDING = 10, FINAL_MS = 30000 };
 
 struct client {
     zhandle_t *zh;
@@ -24,7 +24,7 @@ struct request {
     int ended;
 };
 
-static struct client clients[MOST_HANDLES];
+static struct client clients[MAX_HANDLES];
 static int handles;
 static long taken, completed, refused, expired, connected, wrong;
 static struct request *requests;

@@ -15,7 +15,7 @@
 #include <zookeeper.h>
 
 /* Time limit of every step. */
-enum { PATIENCE_MS = 15000 };
+enum { MAX_WAIT_MS = 15000 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
@@ -84,12 +84,12 @@ static int turn(zhandle_t *zh, int at_most_ms)
 /* Waits for `count` callbacks since the last call. */
 static void await(zhandle_t *zh, int count)
 {
-    long long end = now_ms() + PATIENCE_MS;
+    long long end = now_ms() + MAX_WAIT_MS;
 #ifdef THREADED
     struct timespec until;
     (void)zh;
     clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += PATIENCE_MS / 1000;
+    until.tv_sec += MAX_WAIT_MS / 1000;
     pthread_mutex_lock(&lock);
     while (done < count && now_ms() < end)
         pthread_cond_timedwait(&changed, &lock, &until);

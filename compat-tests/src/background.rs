@@ -172,7 +172,7 @@ impl BackgroundClient {
     /// # Panics
     /// If that takes too long or the program ends.
     pub fn wait_until(&mut self, what: &str, holds: impl Fn(&[String]) -> bool) -> Vec<String> {
-        let wait = Wait::USUAL.every(Duration::from_millis(20));
+        let wait = Wait::DEFAULT.every(Duration::from_millis(20));
         wait.for_ok(format!("{what:?} in the output of {}", self.name), || {
             let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
             if holds(&lines) {

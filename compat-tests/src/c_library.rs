@@ -241,7 +241,7 @@ pub fn output_within(command: &mut Command, timeout: Duration) -> (i32, String) 
     let log = std::fs::File::create(&file).expect("a file");
     command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
     let mut child = ChildGuard::spawn(command);
-    let has_ended = Wait::USUAL.within(timeout).holds(|| !child.is_running());
+    let has_ended = Wait::DEFAULT.within(timeout).holds(|| !child.is_running());
     let code = if has_ended { child.wait_for_exit().code().unwrap_or(-1) } else { -1 };
     drop(child);
     (code, String::from_utf8_lossy(&std::fs::read(file).expect("readable")).into_owned())

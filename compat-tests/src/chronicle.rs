@@ -217,7 +217,7 @@ impl RecordedLoad {
     /// If it takes too long; the message contains `why`.
     pub fn wait_for(&self, more: u64, why: &str) -> Duration {
         let (begun, before) = (Instant::now(), self.acknowledged());
-        let wait = Wait::USUAL.every(Duration::from_millis(5));
+        let wait = Wait::DEFAULT.every(Duration::from_millis(5));
         assert!(
             wait.holds(|| self.acknowledged() >= before + more),
             "{} of {more} writes acknowledged: {why}",

@@ -305,7 +305,7 @@ impl Conversation {
     /// Waits until the leader has applied a transaction.
     fn wait_for_leader(&self, zxid: i64) {
         let Some(leader) = self.leader else { return };
-        Wait::USUAL
+        Wait::DEFAULT
             .every(Duration::from_millis(1))
             .until(format!("{zxid:#x} at the leader"), || {
                 applied_zxid(leader).is_some_and(|applied| applied >= zxid)

@@ -23,7 +23,7 @@ use crate::wire::{Reader, Request, op, request};
 
 /// A wait whose probes query servers: a Java server that starts answers slowly if it is asked
 /// often.
-pub const POLL: Wait = Wait::USUAL.every(Duration::from_millis(50));
+pub const POLL: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 
 /// A member's mode (`Mode:` in `srvr`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -578,7 +578,7 @@ impl Ensemble {
     /// Waits until a member's transaction logs contain these bytes.
     #[track_caller]
     pub fn wait_until_logged(&self, index: usize, bytes: &[u8]) {
-        Wait::USUAL.every(Duration::from_millis(5)).until(
+        Wait::DEFAULT.every(Duration::from_millis(5)).until(
             format!("\"{}\" in the transaction log of server {}", bytes.escape_ascii(), index + 1),
             || self.has_logged(index, bytes),
         );

@@ -21,7 +21,7 @@ const NO_NODE: i32 = -101;
 const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
 /// Most children of a client, which keeps checks after each restart short.
-const MOST_CHILDREN: usize = 60;
+const MAX_CHILDREN: usize = 60;
 /// Session timeout of the clients, longer than any restart. Milliseconds.
 const LONG_TIMEOUT_MS: i32 = 60_000;
 /// Session timeout of abandoned sessions, the least that the tests' servers grant. Milliseconds.
@@ -237,7 +237,7 @@ impl Client {
             let at = random.usize(..model.children.len());
             model.children.keys().nth(at).expect("within").clone()
         };
-        if model.children.len() >= MOST_CHILDREN {
+        if model.children.len() >= MAX_CHILDREN {
             return Op::Delete(any(&mut self.random, model));
         }
         match self.random.u64(..100) {
@@ -620,7 +620,7 @@ impl ReadSession {
 /// Waits until a running [`Load`] has this number of replies.
 #[track_caller]
 pub fn wait_for_replies(progress: &AtomicU64, replies: u64) {
-    Wait::USUAL.every(Duration::from_millis(1)).for_ok(format!("{replies} replies"), || {
+    Wait::DEFAULT.every(Duration::from_millis(1)).for_ok(format!("{replies} replies"), || {
         let count = progress.load(Ordering::Relaxed);
         if count >= replies { Ok(()) } else { Err(count) }
     });

@@ -378,7 +378,7 @@ impl Server {
     pub fn wait_until_serving_or_ended(&mut self) -> Option<ExitStatus> {
         let (address, child) = (self.address(), self.child.as_mut().expect("spawned"));
         let mut ended = None;
-        let is_decided = Wait::USUAL.holds(|| {
+        let is_decided = Wait::DEFAULT.holds(|| {
             serves(address) || {
                 ended = child.try_wait().expect("waitable");
                 ended.is_some()
@@ -394,7 +394,7 @@ impl Server {
     /// Waits for a condition; a failure shows the end of the log.
     #[track_caller]
     pub fn wait_until(&self, what: impl fmt::Display, condition: impl FnMut() -> bool) {
-        let holds = Wait::USUAL.holds(condition);
+        let holds = Wait::DEFAULT.holds(condition);
         assert!(holds, "{}: timed out waiting for {what}:\n{}", self.subject, self.log_tail());
     }
 
@@ -444,7 +444,7 @@ impl Server {
         self.signal("-STOP");
         let status = format!("/proc/{}/status", self.process_id());
         let state = || fs::read_to_string(&status).expect("the state of the process");
-        Wait::USUAL
+        Wait::DEFAULT
             .every(Duration::from_millis(1))
             .until(format!("the pause of {}", self.subject), || state().contains("\nState:\tT"));
     }

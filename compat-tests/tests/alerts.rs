@@ -85,7 +85,7 @@ impl Prometheus {
     }
 
     fn until(&self, what: &str, is_so: impl Fn(&Prometheus) -> bool) {
-        let wait = Wait::USUAL.every(Duration::from_millis(300));
+        let wait = Wait::DEFAULT.every(Duration::from_millis(300));
         assert!(wait.holds(|| is_so(self)), "{what}: {:?}", self.firing());
     }
 }

@@ -312,7 +312,7 @@ fn a_member_with_a_full_disk_does_not_stop_the_others() {
         let others: BTreeSet<usize> =
             ensemble.all_members().into_iter().filter(|index| *index != victim).collect();
         // Writes more than the preallocated space of any file.
-        let is_full = Wait::USUAL.holds(|| {
+        let is_full = Wait::DEFAULT.holds(|| {
             has_noticed(&mut ensemble, victim, &mark) || {
                 write_nodes(&ensemble, &others, numbers.next().expect("endless"));
                 false

@@ -157,7 +157,7 @@ impl Server {
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("server log")).stderr(log);
         let mut running = ChildGuard::spawn(command.current_dir(&self.scratch.path));
         let what = format!("an answer of {:?}; see {}", self.subject, self.log.display());
-        Wait::USUAL.every(Duration::from_millis(200)).until(what, || {
+        Wait::DEFAULT.every(Duration::from_millis(200)).until(what, || {
             if let Some(status) = running.try_wait().expect("wait for a server") {
                 panic!("{:?} ended with {status}; see {}", self.subject, self.log.display());
             }

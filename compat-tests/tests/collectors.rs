@@ -246,7 +246,7 @@ impl Probe {
 
     /// Reads the attributes as soon as there is a bean whose name ends so.
     fn read(&mut self, port: u16, ending: &str) -> Attributes {
-        Wait::USUAL.every(Duration::from_millis(200)).for_ok(ending, || {
+        Wait::DEFAULT.every(Duration::from_millis(200)).for_ok(ending, || {
             let found = self.ask(&format!("read {port}"))?;
             let is_there = found.keys().any(|(bean, _)| bean.ends_with(ending));
             if is_there { Ok(found) } else { Err(format!("{found:?}")) }

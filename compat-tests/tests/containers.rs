@@ -234,7 +234,7 @@ impl Members {
             .filter(|index| self.members[*index].child.is_some())
             .collect::<Vec<_>>()
         {
-            let answers = Wait::USUAL.every(Duration::from_millis(100)).holds(|| {
+            let answers = Wait::DEFAULT.every(Duration::from_millis(100)).holds(|| {
                 let is_running = self.members[index].child.as_mut().expect("started").is_running();
                 assert!(is_running, "it has ended before {path}: {}", self.log(index));
                 self.get(index, 8080, path).is_some_and(|answer| answer.status == 200)
@@ -416,7 +416,7 @@ impl Protected {
     fn serving(&self, with: impl FnOnce(&str)) {
         let mut command = self.command(&["docker-entrypoint.sh"]);
         let mut child = ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()));
-        let status = Wait::USUAL.every(Duration::from_millis(100)).for_ok("a mode", || {
+        let status = Wait::DEFAULT.every(Duration::from_millis(100)).for_ok("a mode", || {
             let status = self.text(&["zkServer.sh", "status"]);
             assert!(child.is_running(), "the container has ended: {status}");
             if status.contains("Mode: standalone") { Ok(status) } else { Err(status) }
@@ -477,7 +477,7 @@ fn a_mounted_configuration_is_read_as_the_server_reads_it() {
     let mut child = ChildGuard::spawn(
         command.env("ZOO_MY_ID", "7").stdout(Stdio::null()).stderr(Stdio::null()),
     );
-    Wait::USUAL.every(Duration::from_millis(100)).for_ok("a leader", || {
+    Wait::DEFAULT.every(Duration::from_millis(100)).for_ok("a leader", || {
         let status = container.text(&["zkServer.sh", "status"]);
         assert!(child.is_running(), "the container has ended: {status}");
         if status.contains("Mode: leader") { Ok(()) } else { Err(status) }
@@ -607,7 +607,7 @@ impl ApiServer {
                 .stderr(log);
             server.children.push(ChildGuard::spawn(command));
         }
-        let wait = Wait::USUAL.within(Duration::from_secs(180)).every(Duration::from_millis(500));
+        let wait = Wait::DEFAULT.within(Duration::from_secs(180)).every(Duration::from_millis(500));
         assert!(
             wait.holds(|| server.kubectl(&["get", "--raw", "/readyz"]).status.success()),
             "{}",

@@ -450,7 +450,7 @@ fn limits_on_connections_are_those_of_java() {
             };
             // The connection of the readiness check may still be open.
             let mut kept = Vec::new();
-            let is_full = Wait::USUAL.every(Duration::ZERO).holds(|| {
+            let is_full = Wait::DEFAULT.every(Duration::ZERO).holds(|| {
                 kept.extend(connect());
                 kept.len() == served
             });

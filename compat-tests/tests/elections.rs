@@ -130,7 +130,7 @@ impl Voter {
 }
 
 /// A wait without pauses, since each turn of the voter blocks in its poll.
-const TURNS: Wait = Wait::USUAL.every(Duration::ZERO);
+const TURNS: Wait = Wait::DEFAULT.every(Duration::ZERO);
 
 const EMPTY: Candidate = Candidate { zxid: 0, epoch: 0, has_gap: false };
 

@@ -378,7 +378,7 @@ fn old_data_needs_the_acl_of_its_time_and_todays() {
         assert!(change["address"].is_null() && change["size"].is_null(), "{change}");
     }
     // The notes on sessions are written in the background.
-    let seen = oxkeeper_testkit::Wait::USUAL.for_ok("the author", || {
+    let seen = oxkeeper_testkit::Wait::DEFAULT.for_ok("the author", || {
         let (_, seen) = api(port, "GET", "changes?path=/a", &[ALICE]);
         if seen["changes"][3]["identities"] == json!(["digest:alice"]) {
             Ok(seen)
@@ -513,7 +513,7 @@ fn lists_do_not_name_what_a_deleted_parent_hid() {
         client.ask("owner", &request::add_watch(path, 0));
     }
     let text = |route, fields: &[_]| api(port, "GET", route, fields).1.to_string();
-    oxkeeper_testkit::Wait::USUAL.for_ok("a busy path", || {
+    oxkeeper_testkit::Wait::DEFAULT.for_ok("a busy path", || {
         client.ask("owner", &request::read(op::DATA, "/vault/customer", false));
         let seen = text("overview", &[ALICE]);
         if seen.contains("customer") { Ok(()) } else { Err(seen) }

@@ -156,7 +156,7 @@ impl Patient {
     /// Waits until every door says what the table demands.
     fn expect(&self, what: &str, table: &[(Door, &str)], mut meanwhile: impl FnMut()) {
         for (door, text) in table {
-            let outcome = Wait::USUAL.every(Duration::from_millis(100)).poll(|| {
+            let outcome = Wait::DEFAULT.every(Duration::from_millis(100)).poll(|| {
                 let said = self.says(*door);
                 if said.contains(text) {
                     return Ok(());
@@ -480,11 +480,14 @@ fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
     ensemble.spawn(0);
     let address = ensemble.address(0);
     let admin = SocketAddr::new(address.ip(), 8080);
-    Wait::USUAL.every(Duration::from_millis(200)).until(format!("the start of {subject}"), || {
-        http::get_at(admin, "/commands/ruok").is_ok()
-            && four_letter(address, b"srvr")
-                .is_ok_and(|text| text.contains("not currently serving"))
-    });
+    Wait::DEFAULT.every(Duration::from_millis(200)).until(
+        format!("the start of {subject}"),
+        || {
+            http::get_at(admin, "/commands/ruok").is_ok()
+                && four_letter(address, b"srvr")
+                    .is_ok_and(|text| text.contains("not currently serving"))
+        },
+    );
     let mut answers: BTreeMap<String, Vec<String>> = WORDS
         .iter()
         .map(|(word, shape)| {

@@ -2,7 +2,7 @@
 //! together, long reads and reports cause no election among three members. A leader that is alive
 //! but commits nothing does not stop the ensemble for good.
 //!
-//! The namespaces need root. CI runs the cases of `USUAL`; `OXKEEPER_CASES` is `all` or a part of
+//! The namespaces need root. CI runs the cases of `DEFAULT`; `OXKEEPER_CASES` is `all` or a part of
 //! the names to run. For `OXKEEPER_ENSEMBLE_SUBJECT` see `mixed`.
 
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ const LONG_TIMEOUT_MS: i32 = 600_000;
 /// Znodes or watches in one request, and ephemerals of one session.
 const BATCH: usize = 1000;
 
-const USUAL: &[&str] = &[
+const DEFAULT: &[&str] = &[
     "1 MB to the leader at 400 ms",
     "1000 sessions close together",
     "300 long reads",
@@ -239,7 +239,7 @@ fn sessions_end(ensemble: &Ensemble, sessions: usize, by_expiry: bool) {
         if !by_expiry {
             send_to_all(&mut owners, request::bare(op::CLOSE_SESSION).frame(2));
         }
-        let wait = Wait::USUAL.every(Duration::from_millis(200));
+        let wait = Wait::DEFAULT.every(Duration::from_millis(200));
         assert!(wait.holds(|| ephemerals() == Some(0)), "{:?} ephemerals stay", ephemerals());
         true
     });
@@ -289,7 +289,7 @@ fn stalled_links(network: &mut Network, ensemble: &Ensemble) {
 
 #[test]
 fn only_a_leader_without_progress_is_deposed() {
-    run_fixed_cases("healthy leader", cases(), USUAL, |name, case| {
+    run_fixed_cases("healthy leader", cases(), DEFAULT, |name, case| {
         let (mut network, ensemble) = start(name, |network| match case {
             Case::LongLinks { round_trip_ms, .. } => network.set_round_trip(round_trip_ms),
             Case::SlowLinks { megabits_per_second, .. } => {

@@ -87,7 +87,7 @@ fn kill_9_neither_loses_nor_repeats_acknowledged_writes() {
         restart(&mut server);
     }
     // The abandoned sessions expire, and only their nodes are deleted.
-    Wait::USUAL.every(Duration::from_millis(100)).until("the expiry of sessions", || {
+    Wait::DEFAULT.every(Duration::from_millis(100)).until("the expiry of sessions", || {
         load.verify(server.address());
         !load.has_unexpired_sessions()
     });

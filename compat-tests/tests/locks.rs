@@ -4,7 +4,7 @@
 //! its contender acquires.
 //!
 //! Only the order of events is asserted; the margin between them is printed. The namespaces need
-//! root. CI runs the cases of `USUAL`; `OXKEEPER_CASES` is `all` or a part of the names to run.
+//! root. CI runs the cases of `DEFAULT`; `OXKEEPER_CASES` is `all` or a part of the names to run.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use oxkeeper_compat_tests::wire::request;
 /// The shortest timeout that the sample configuration allows.
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
-const USUAL: &[&str] = &[
+const DEFAULT: &[&str] = &[
     "ours, 5 voters: leader+follower cut off singly by silence",
     "ours, 3 voters: follower cut off by silence",
     "ours, 3 voters and an observer: leader+observer cut off singly by reset",
@@ -398,5 +398,5 @@ fn cut_under_locks(name: &str, (servers, layout, cut): (Servers, Layout, Cut)) {
 
 #[test]
 fn a_holder_is_told_before_another_one_acquires() {
-    run_fixed_cases("locks", cases(), USUAL, cut_under_locks);
+    run_fixed_cases("locks", cases(), DEFAULT, cut_under_locks);
 }

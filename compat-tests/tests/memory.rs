@@ -14,9 +14,9 @@ use oxkeeper_testkit::TIMEOUT;
 
 const MEGABYTE: u64 = 1 << 20;
 /// Limit of a member's peak memory.
-const MOST_BYTES: u64 = 64 * MEGABYTE;
+const MAX_BYTES: u64 = 64 * MEGABYTE;
 /// A control group also counts pages of written files and the kernel's socket buffers.
-const GROUP_BYTES: u64 = MOST_BYTES + 32 * MEGABYTE;
+const GROUP_BYTES: u64 = MAX_BYTES + 32 * MEGABYTE;
 
 const WRITES: usize = 10_000;
 const DATA_BYTES: usize = 20_000;
@@ -73,7 +73,7 @@ impl MemoryLimit {
             }
             limit.remove("probe");
         }
-        MemoryLimit::Data { bytes: idle_data_bytes + MOST_BYTES }
+        MemoryLimit::Data { bytes: idle_data_bytes + MAX_BYTES }
     }
 
     fn group(parent: &Path, name: &str) -> PathBuf {
@@ -138,7 +138,7 @@ impl Limited {
     fn assert_small(&self, index: usize, what: &str) {
         let peak = memory(self.ensemble.members[index].server.process_id(), "VmHWM:");
         println!("{what}: {:.1} MB", peak as f64 / MEGABYTE as f64);
-        assert!(peak <= MOST_BYTES, "{what} had {} MB", peak / MEGABYTE);
+        assert!(peak <= MAX_BYTES, "{what} had {} MB", peak / MEGABYTE);
     }
 
     fn zxid(&self, index: usize) -> Option<String> {

@@ -126,7 +126,7 @@ fn text(path: &Path) -> &str {
 
 fn wait_until_serving(port: u16, log: impl Fn() -> String) {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    assert!(Wait::USUAL.holds(|| serves(address)), "nothing serves on {port}: {}", log());
+    assert!(Wait::DEFAULT.holds(|| serves(address)), "nothing serves on {port}: {}", log());
 }
 
 #[test]

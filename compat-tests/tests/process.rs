@@ -342,7 +342,7 @@ fn a_member_without_a_client_port_opens_none() {
     let logged = || fs::read_to_string(&log).unwrap_or_default();
     let is_up =
         || logged().contains("without a client port") && !listening_ports(child.id()).is_empty();
-    assert!(Wait::USUAL.holds(is_up), "{}", logged());
+    assert!(Wait::DEFAULT.holds(is_up), "{}", logged());
     let ports = listening_ports(child.id());
     drop(child);
     assert_eq!(ports, [election], "{}", logged());
@@ -429,7 +429,7 @@ fn a_client_that_reads_late_gets_all_replies_in_order() {
     while is_served {
         sent += 1;
         connection.send(&request::create(&path(sent), "").frame(sent));
-        let wait = Wait::USUAL.within(Duration::from_secs(3)).every(Duration::from_millis(1));
+        let wait = Wait::DEFAULT.within(Duration::from_secs(3)).every(Duration::from_millis(1));
         is_served = wait.holds(|| other.exists(&path(sent)));
     }
     for xid in 1..=sent {

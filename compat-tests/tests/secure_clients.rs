@@ -388,13 +388,12 @@ fn kerberos_proves_who_java_clients_are() {
 /// AdminServer lists clients by their ports.
 #[test]
 fn connections_over_tls_are_counted_after_their_handshakes() {
-    const MOST: usize = 3;
+    const MAX: usize = 3;
     for subject in BOTH {
         let admin = free_port();
         let secure = SecureServer::start(subject, |options| {
-            let options = options
-                .line("maxClientCnxns", &MOST.to_string())
-                .line("admin.enableServer", "true");
+            let options =
+                options.line("maxClientCnxns", &MAX.to_string()).line("admin.enableServer", "true");
             options
                 .line("admin.serverAddress", "127.0.0.1")
                 .line("admin.serverPort", &admin.to_string())
@@ -404,13 +403,13 @@ fn connections_over_tls_are_counted_after_their_handshakes() {
             connection.send(&Connect::default().frame());
             connection.receive(TIMEOUT).ok().map(|_| connection)
         };
-        let silent: Vec<_> = (0..2 * MOST)
+        let silent: Vec<_> = (0..2 * MAX)
             .map(|_| TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open"))
             .collect();
         let tunnel = Tunnel::with_certificate(secure.tls_port);
-        let served: Vec<_> = (0..MOST).filter_map(|_| connect(tunnel.address)).collect();
-        assert_eq!(served.len(), MOST, "{subject}: {}", secure.server.log_tail());
-        assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MOST}");
+        let served: Vec<_> = (0..MAX).filter_map(|_| connect(tunnel.address)).collect();
+        assert_eq!(served.len(), MAX, "{subject}: {}", secure.server.log_tail());
+        assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MAX}");
         let _plain =
             connect(secure.server.address()).expect("the other port has a limit of its own");
         let answer = get(admin, "/commands/connections").expect("an answer");
@@ -421,7 +420,7 @@ fn connections_over_tls_are_counted_after_their_handshakes() {
         };
         assert_eq!(
             (sessions("secure_connections"), sessions("connections")),
-            (MOST, 1),
+            (MAX, 1),
             "{subject}: {lists}"
         );
         drop(silent);

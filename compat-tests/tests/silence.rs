@@ -247,7 +247,7 @@ fn an_observer_never_passes_for_a_follower() {
             for _ in 0..4 {
                 scope.spawn(|| {
                     // Without a pause, to catch the moment between two roles.
-                    let has_moved = Wait::USUAL.every(Duration::ZERO).holds(|| {
+                    let has_moved = Wait::DEFAULT.every(Duration::ZERO).holds(|| {
                         assert_ne!(ensemble.mode(3), Some(Mode::Follower));
                         is_back()
                     });

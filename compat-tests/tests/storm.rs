@@ -126,7 +126,7 @@ fn ten_thousand_sockets_that_announce_a_megabyte() {
     }
     let connections = || mntr(&server, "zk_num_alive_connections");
     assert!(
-        Wait::USUAL.holds(|| connections() >= 10_000),
+        Wait::DEFAULT.holds(|| connections() >= 10_000),
         "the server does not accept all sockets: {}",
         connections()
     );
@@ -346,7 +346,7 @@ fn a_flood_of_words_with_slow_readers() {
     let mut most = 0;
     // Short words and requests are answered until the deadline closes the slow readers.
     // No pause, so that no peak of memory is missed.
-    Wait::USUAL.every(Duration::ZERO).until("the close of slow readers", || {
+    Wait::DEFAULT.every(Duration::ZERO).until("the close of slow readers", || {
         client.is_served();
         assert!(four_letter(server.address(), b"srvr").expect("an answer").contains("Mode:"));
         most = most.max(resident(&server).saturating_sub(before));

@@ -58,7 +58,7 @@ impl Traced {
     }
 
     fn wait_until_serving(&mut self) {
-        let has_started = Wait::USUAL.holds(|| {
+        let has_started = Wait::DEFAULT.holds(|| {
             assert!(self.strace.try_wait().expect("waitable").is_none(), "{}", self.log());
             serves(self.server.address())
         });
@@ -423,7 +423,7 @@ fn a_failing_sync_ends_the_process_and_nothing_is_acknowledged_after_it() {
         let mut traced = Traced::start(&directory.path, &["-e", &inject, "-e", delay]);
         let address = traced.server.address();
         // With `when=1` the start itself fails.
-        let has_ended = Wait::USUAL.holds(|| {
+        let has_ended = Wait::DEFAULT.holds(|| {
             let mut has_ended = || traced.strace.try_wait().expect("waitable").is_some();
             if !has_ended() && connect(address, None, 1000).is_some() {
                 load.run(address, |_| wait_until("the end after a failed sync", &mut has_ended));

@@ -65,7 +65,7 @@ fn a_reactor_that_takes_no_turns_fails_the_probes_and_the_watchdog() {
     let mut log = running.stderr.take().expect("piped");
     // A dead server would fail its probes too.
     let mut until = |what: &str, holds: &dyn Fn() -> bool| {
-        Wait::USUAL.every(Duration::from_millis(20)).until(what, || {
+        Wait::DEFAULT.every(Duration::from_millis(20)).until(what, || {
             assert!(running.is_running(), "the server has ended before {what}");
             holds()
         });

@@ -134,7 +134,7 @@ impl Place {
     }
 
     fn wait_until_serving(&self) {
-        let has_started = Wait::USUAL.holds(|| serves((Ipv4Addr::LOCALHOST, self.port).into()));
+        let has_started = Wait::DEFAULT.holds(|| serves((Ipv4Addr::LOCALHOST, self.port).into()));
         assert!(has_started, "{} does not serve: {}", self.subject, self.output_file());
     }
 

@@ -24,7 +24,7 @@ const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 /// The longest name that leaves room for the rest of a file's name.
-const LONGEST_NAME_BYTES: usize = 230;
+const MAX_NAME_BYTES: usize = 230;
 
 pub fn arguments(command: Command) -> Command {
     let option = |name: &'static str, value: &'static str, help: &'static str| {
@@ -128,7 +128,7 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
     let name = names.next().unwrap_or_default();
     let other_names: Vec<String> = names.collect();
     let is_plain = |name: &str, signs: &str| {
-        (1..=LONGEST_NAME_BYTES).contains(&name.len())
+        (1..=MAX_NAME_BYTES).contains(&name.len())
             && name.chars().all(|sign| sign.is_ascii_alphanumeric() || signs.contains(sign))
     };
     let is_host = |name: &str| {

@@ -30,13 +30,13 @@ const USER: u32 = 1000;
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Suffix of a variable whose value is read from a file, such as a mounted Secret.
-const OF_FILE: &str = "_FILE";
+const FILE_SUFFIX: &str = "_FILE";
 
 /// Returns an environment variable, or the content of the file named by `<name>_FILE`.
 fn variable_or_file(name: &str) -> Option<String> {
     let of_process = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let Some(file) =
-        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{OF_FILE}"))).flatten()
+        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{FILE_SUFFIX}"))).flatten()
     else {
         return of_process(name);
     };
@@ -45,7 +45,7 @@ fn variable_or_file(name: &str) -> Option<String> {
             Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
         }
         Err(error) => {
-            eprintln!("{name}{OF_FILE}={file}: {error}");
+            eprintln!("{name}{FILE_SUFFIX}={file}: {error}");
             None
         }
     }

@@ -296,7 +296,7 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
     let Ok(number) = count.parse::<i32>() else {
         return usage(&format!("'{count}' can not be parsed to integer."));
     };
-    if number < purge::LEAST_RETAINED {
+    if number < purge::MIN_RETAINED {
         return usage("count should be greater than or equal to 3");
     }
     if option != "-n" {

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// Time to open a session.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Pause after an error, so that a server without a leader is not asked in a tight loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(20);
@@ -158,12 +158,12 @@ fn open(servers: &str) -> Result<ZooKeeper, Failure> {
     let failed = |why: String| Failure::unexpected(format!("{servers}: {why}"));
     let session = ZooKeeper::connect(servers, SESSION_TIMEOUT_MS)
         .map_err(|error| failed(error.to_string()))?;
-    if session.wait_connected(PATIENCE).is_connected() {
+    if session.wait_connected(TIMEOUT).is_connected() {
         Ok(session)
     } else {
         Err(failed(format!(
             "cannot open a session within {} s; check the servers with `oxkeeper status`",
-            PATIENCE.as_secs()
+            TIMEOUT.as_secs()
         )))
     }
 }

@@ -8,7 +8,7 @@ pub mod settings;
 
 use crate::commands::directories_of;
 use crate::{members, security};
-use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
+use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
 use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
@@ -121,11 +121,11 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
             None
         }
     };
-    for notice in request.lost_definitions(FILES_OF_SCRIPTS) {
+    for notice in request.lost_definitions(SCRIPT_ENV_FILES) {
         report.bad(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
     // The file exists if a package's service reads it.
-    for notice in request.lost_definitions(&[FILE_OF_PACKAGES]) {
+    for notice in request.lost_definitions(&[PACKAGE_ENV_FILE]) {
         report.odd(&notice.message);
     }
     for name in ["logback.xml", "log4j.properties"] {

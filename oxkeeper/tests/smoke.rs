@@ -15,7 +15,7 @@ use oxkeeper_proto::EventType;
 use oxkeeper_testkit::ports::free_port;
 
 /// Time limit of each wait. It is generous, since the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 
@@ -68,7 +68,7 @@ impl Server {
             .expect("the program starts");
 
         let mut server = Self { process, address, log };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !server.srvr().is_ok_and(|answer| answer.contains("Mode: standalone")) {
             assert_eq!(server.process.try_wait().expect("our child"), None, "the server has ended");
             assert!(Instant::now() < deadline, "the server does not serve");
@@ -78,7 +78,7 @@ impl Server {
     }
 
     fn srvr(&self) -> std::io::Result<String> {
-        ask(&Security::default(), "localhost", self.address, "srvr", PATIENCE)
+        ask(&Security::default(), "localhost", self.address, "srvr", TIMEOUT)
     }
 
     /// Opens a session. Returns it with the events of its watches.
@@ -93,7 +93,7 @@ impl Server {
             })
             .start()
             .expect("a client");
-        assert_eq!(client.wait_connected(PATIENCE), State::Connected);
+        assert_eq!(client.wait_connected(TIMEOUT), State::Connected);
         (client, events)
     }
 }
@@ -118,7 +118,7 @@ fn acknowledged_writes_are_watched_and_survive_kill_9() {
     writer.create("/smoke", Some(b"first"), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
     assert_eq!(watcher.get("/smoke", true).unwrap().0, Some(b"first".to_vec()));
     let written = writer.set("/smoke", Some(b"second"), 0).unwrap();
-    let event = events.recv_timeout(PATIENCE).expect("the watch fires");
+    let event = events.recv_timeout(TIMEOUT).expect("the watch fires");
     assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
 
     let answer = server.srvr().unwrap();
@@ -161,12 +161,12 @@ fn clients_notice_neither_a_reload_nor_a_refused_one() {
     }
     assert!(!directory.join("other").exists(), "the check writes nothing");
     assert_eq!(fs::read_to_string(format!("/proc/{process}/comm")).unwrap(), "oxkeeper\n");
-    let answer = ask(&Security::default(), "localhost", server.address, "ruok", PATIENCE);
+    let answer = ask(&Security::default(), "localhost", server.address, "ruok", TIMEOUT);
     assert_eq!(answer.unwrap(), "imok");
 
     // A lost connection would be the first event.
     client.set("/smoke", Some(b"still mine"), 0).unwrap();
-    let event = events.recv_timeout(PATIENCE).expect("the watch fires");
+    let event = events.recv_timeout(TIMEOUT).expect("the watch fires");
     assert_eq!((event.kind, event.path.as_str()), (EventType::NodeDataChanged as i32, "/smoke"));
 
     // This process would die of the signal.

@@ -101,7 +101,7 @@ fn run(
         file_backups: operator.log_file_backups,
         json: operator.log_json,
     });
-    let lost = [args::FILES_OF_SCRIPTS, &[args::FILE_OF_PACKAGES]]
+    let lost = [args::SCRIPT_ENV_FILES, &[args::PACKAGE_ENV_FILE]]
         .map(|files| request.lost_definitions(files));
     notices.iter().chain(lost.iter().flatten()).for_each(config::Notice::log);
     if let Some(name) = unknown_zone {

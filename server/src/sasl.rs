@@ -110,7 +110,7 @@ impl NameObserver for NameChecks {
 /// Reads the secret from which session passwords are derived. A trailing LF or CRLF is ignored.
 fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failure> {
     /// The length of a session password.
-    const SHORTEST_BYTES: usize = 16;
+    const MIN_SECRET_BYTES: usize = 16;
     let Some(path) = &config.security.session_secret_file else { return Ok(None) };
     let refuse = |cause: String| {
         refusal(&format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
@@ -119,9 +119,9 @@ fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failur
         .map_err(|error| refusal(&unreadable("oxkeeper.session.secretFile", path, &error)))?;
     let secret =
         secret.strip_suffix(b"\r\n").or_else(|| secret.strip_suffix(b"\n")).unwrap_or(&secret);
-    if secret.len() < SHORTEST_BYTES {
+    if secret.len() < MIN_SECRET_BYTES {
         return Err(refuse(format!(
-            "the secret is too short; generate at least {SHORTEST_BYTES} bytes, for example with \
+            "the secret is too short; generate at least {MIN_SECRET_BYTES} bytes, for example with \
              openssl rand -hex 32"
         )));
     }

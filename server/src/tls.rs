@@ -17,10 +17,10 @@ use std::thread::{self, Builder};
 use std::time::Duration;
 
 /// Polling interval for the files. ZooKeeper's client port reads them for each connection.
-const RELOAD_PAUSE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The contexts whose files are polled.
-static FOLLOWED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
+static WATCHED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
 
 struct Followed {
     contexts: Vec<Weak<Context>>,
@@ -77,7 +77,7 @@ pub fn credentials(context: &Context) -> Credentials {
 }
 
 fn lock() -> MutexGuard<'static, Followed> {
-    unpoisoned(FOLLOWED.lock())
+    unpoisoned(WATCHED.lock())
 }
 
 fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
@@ -87,7 +87,7 @@ fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
 /// Polls the files until the process exits. The thread holds nothing that a shutdown must wait for.
 fn follow() {
     loop {
-        thread::sleep(RELOAD_PAUSE);
+        thread::sleep(POLL_INTERVAL);
         in_use().iter().for_each(|context| reload(context));
     }
 }

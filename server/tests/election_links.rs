@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Long enough for whatever is expected to come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file of server lines, as a member reads it.
 fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
@@ -95,7 +95,7 @@ impl Node {
 fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
     let begin = Instant::now();
     while !holds(nodes) {
-        assert!(begin.elapsed() < PATIENCE, "it did not happen");
+        assert!(begin.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }
@@ -284,7 +284,7 @@ fn who_comes_and_goes_is_told() {
     let mut expect = |node: &mut Node, expected: &[(i64, bool)]| {
         let begin = Instant::now();
         while changes.len() < expected.len() {
-            assert!(begin.elapsed() < PATIENCE, "{changes:?}");
+            assert!(begin.elapsed() < TIMEOUT, "{changes:?}");
             node.turn();
             changes.extend(
                 node.links.take_changes().into_iter().map(|change| (change.peer.0, change.is_up)),
@@ -536,7 +536,7 @@ fn hundreds_that_call_at_once_are_all_answered() {
         .collect();
     let begin = Instant::now();
     while !callers.is_empty() {
-        assert!(begin.elapsed() < PATIENCE, "{} were not heard", callers.len());
+        assert!(begin.elapsed() < TIMEOUT, "{} were not heard", callers.len());
         node.turn();
         for (sid, _) in std::mem::take(&mut node.received) {
             node.send(sid.0, "answer");

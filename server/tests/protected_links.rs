@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores/");
 /// Long enough for whatever is expected to come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];
 /// Options for logins in order, each of which needs the ones before.
 const LOGIN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\nquorum.\
@@ -131,7 +131,7 @@ impl Node {
 fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
     let begun = Instant::now();
     while !holds(nodes) {
-        assert!(begun.elapsed() < PATIENCE, "it did not happen");
+        assert!(begun.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }

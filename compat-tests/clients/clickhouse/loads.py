@@ -18,7 +18,7 @@ from pathlib import Path
 
 from bucket import Bucket
 
-PATIENCE_SECONDS = 90
+MAX_WAIT_SECONDS = 90
 ROWS_OF_FILE = 10
 
 # With these settings and the environment below, ClickHouse connects to the given servers and to
@@ -54,7 +54,7 @@ class ClickHouse:
 
     def run(self, statement: str) -> str:
         """Repeats a statement while no server has a leader, as an application would."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + MAX_WAIT_SECONDS
         while True:
             try:
                 return self.connection.query(statement, "TSV").bytes().decode().strip()
@@ -69,7 +69,7 @@ class ClickHouse:
         print(f"{what}: {self.run(query)}".replace("\t", " ").replace("\n", ", "))
 
     def wait_for(self, query: str, expected: int) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + MAX_WAIT_SECONDS
         while (found := self.run(query)) != str(expected):
             assert time.monotonic() < deadline, f"{query}: {found}, not {expected}"
             time.sleep(0.05)
@@ -157,7 +157,7 @@ def queue(house: ClickHouse, bucket: Bucket, mode: str) -> None:
 
 def main() -> None:
     # ClickHouse repeats some failed requests for ever.
-    faulthandler.dump_traceback_later(4 * PATIENCE_SECONDS, exit=True)
+    faulthandler.dump_traceback_later(4 * MAX_WAIT_SECONDS, exit=True)
     house, bucket = ClickHouse(Path(sys.argv[1]), sys.argv[2].split(",")), Bucket()
     if sys.argv[3:] == ["large"]:
         for key_length, value_length in [(64, 10), (1000, 10), (8, 4000), (8, 7000)]:

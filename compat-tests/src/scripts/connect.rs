@@ -306,7 +306,7 @@ fn pipelined_connect(client: &mut Conversation) {
 /// the close. Only the last attempt stays in the transcript.
 fn connect_when_free(client: &mut Conversation, name: &str) {
     let mark = client.transcript.len();
-    let _ = Wait::USUAL.within(REPLY_TIMEOUT).holds(|| {
+    let _ = Wait::DEFAULT.within(REPLY_TIMEOUT).holds(|| {
         client.transcript.truncate(mark);
         client.connect_with(name, &Connect::default()).is_some()
     });

@@ -40,7 +40,7 @@ const LARGE_RESULTS: [&str; 6] = [
 ];
 
 /// The most requests for the KeeperMap table with the dialect, and the fewest without it.
-const MOST_REQUESTS: u64 = 150;
+const MAX_REQUESTS: u64 = 150;
 const FEWEST_PLAIN_REQUESTS: u64 = 8000;
 
 /// Runs all loads, and calls `at` with each moment (`begin`, `halfway`, `end`) and its load while
@@ -150,7 +150,7 @@ fn one_server() {
                 let requests = received(&server) - before - 1;
                 println!("  {load}: {requests} requests");
                 let expected =
-                    if is_on { 0..=MOST_REQUESTS } else { FEWEST_PLAIN_REQUESTS..=u64::MAX };
+                    if is_on { 0..=MAX_REQUESTS } else { FEWEST_PLAIN_REQUESTS..=u64::MAX };
                 assert!(load != "KeeperMap" || expected.contains(&requests), "{requests} requests");
             }
             _ => {}

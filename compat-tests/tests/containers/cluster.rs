@@ -21,8 +21,8 @@ use serde_json::Value;
 use crate::helm::{Manifests, RELEASE, items, put, text};
 use crate::must;
 
-pub const MOST_PODS: usize = 5;
-pub const POLL: Wait = Wait::USUAL.every(Duration::from_millis(50));
+pub const MAX_PODS: usize = 5;
+pub const POLL: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 /// A user and group such as OpenShift gives to a pod that names none.
 const ASSIGNED_ID: u32 = 1_000_680_000;
 
@@ -46,7 +46,7 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new() -> Self {
-        let (network, directory) = (Network::new(MOST_PODS), TemporaryDirectory::new());
+        let (network, directory) = (Network::new(MAX_PODS), TemporaryDirectory::new());
         let image = directory.path.join("image");
         let program = oxkeeper_program();
         let libraries = Command::new("ldd").arg(&program).output().expect("ldd runs").stdout;
@@ -159,7 +159,7 @@ impl Cluster {
     /// Runs the container of a Job, in the network namespace of the last pod.
     pub fn run_job(&self, manifests: &Manifests, job: &Value) {
         let pod = &job["spec"]["template"]["spec"];
-        self.run_to_completion(MOST_PODS - 1, manifests, pod, &pod["containers"][0]);
+        self.run_to_completion(MAX_PODS - 1, manifests, pod, &pod["containers"][0]);
     }
 
     fn run_to_completion(
@@ -236,7 +236,7 @@ impl Cluster {
             let lines: Vec<&str> = log.lines().collect();
             format!("\n--- pod {ordinal}\n{}", lines[lines.len().saturating_sub(40)..].join("\n"))
         };
-        (0..MOST_PODS).map(end_of).collect()
+        (0..MAX_PODS).map(end_of).collect()
     }
 
     /// Gives the pods that exist the names that the headless Service gives them.

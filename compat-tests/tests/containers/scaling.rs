@@ -14,7 +14,7 @@ use oxkeeper_compat_tests::subject::four_letter;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::{SetOnDrop, TIMEOUT};
 
-use crate::cluster::{Cluster, MOST_PODS, POLL};
+use crate::cluster::{Cluster, MAX_PODS, POLL};
 use crate::helm::Manifests;
 
 const SESSION_TIMEOUT_MS: i32 = 10_000;
@@ -132,12 +132,12 @@ fn run(steps: &[Step]) {
     let count = || acknowledged.lock().expect("no panic").len();
     let await_writes = |cluster: &Cluster| {
         // Each writer may have been answered just before.
-        let enough = count() + MOST_PODS + 1;
+        let enough = count() + MAX_PODS + 1;
         assert!(POLL.holds(|| count() >= enough), "writes have stopped: {}", cluster.logs());
     };
     thread::scope(|scope| {
         let _ends_writers = SetOnDrop(&is_over);
-        for ordinal in 0..MOST_PODS {
+        for ordinal in 0..MAX_PODS {
             let (address, acknowledged, is_over) =
                 (cluster.address(ordinal, 2181).to_string(), &acknowledged, &is_over);
             scope.spawn(move || write(&address, acknowledged, is_over));

@@ -252,7 +252,7 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
         cluster.start(controller, CONTROLLER, &[]);
     }
     // A controller that reaches no member in time ends.
-    let wait = Wait::USUAL.within(START_LIMIT).every(Duration::from_millis(200));
+    let wait = Wait::DEFAULT.within(START_LIMIT).every(Duration::from_millis(200));
     wait.until("the roles of the name nodes", || {
         controllers.iter().for_each(|controller| cluster.keep(controller, CONTROLLER));
         NAME_NODES.iter().all(|name| role_of(&cluster, name).is_some())

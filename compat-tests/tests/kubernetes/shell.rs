@@ -8,7 +8,7 @@ use oxkeeper_testkit::Wait;
 
 /// For anything that Kubernetes does. A rollout waits for the DNS cache once for each pod.
 pub const WAIT: Wait =
-    Wait::USUAL.within(Duration::from_secs(600)).every(Duration::from_millis(500));
+    Wait::DEFAULT.within(Duration::from_secs(600)).every(Duration::from_millis(500));
 
 /// A shell in which kubectl and helm default to one Kubernetes namespace.
 #[derive(Clone, Copy)]

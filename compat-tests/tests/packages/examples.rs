@@ -56,7 +56,7 @@ impl Contender {
 
     fn wait_for(&self, line: &str) {
         let has_line = || self.printed().lines().any(|printed| printed == line);
-        assert!(Wait::USUAL.holds(has_line), "{line:?} is not in {:?}", self.printed());
+        assert!(Wait::DEFAULT.holds(has_line), "{line:?} is not in {:?}", self.printed());
     }
 
     /// Ends its input, upon which it releases the lock.

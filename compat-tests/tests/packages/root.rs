@@ -120,7 +120,7 @@ impl Booted {
         let mut booted =
             Booted { outside: command.spawn().expect("unshare runs"), first: String::new(), group };
         assert!(
-            Wait::USUAL.every(Duration::from_millis(200)).holds(|| booted.is_up()),
+            Wait::DEFAULT.every(Duration::from_millis(200)).holds(|| booted.is_up()),
             "systemd does not come up: {}",
             fs::read_to_string(root.join("root/systemd.log")).unwrap_or_default()
         );
@@ -257,7 +257,7 @@ impl Root {
     pub fn until(&self, what: &str, is_so: impl Fn() -> bool) {
         let report =
             "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper";
-        let wait = Wait::USUAL.every(Duration::from_millis(100));
+        let wait = Wait::DEFAULT.every(Duration::from_millis(100));
         assert!(wait.holds(is_so), "{what}: {}", self.run(report).output);
     }
 }

@@ -206,7 +206,7 @@ fn the_longest_wait_with_a_million_znodes() {
         ensemble.terminate(index);
         let begun = Instant::now();
         ensemble.spawn(index);
-        Wait::USUAL.until("the start", || serves(ensemble.address(index)));
+        Wait::DEFAULT.until("the start", || serves(ensemble.address(index)));
         starts.push(begun.elapsed());
     }
     let mut crowd = Crowd::gather(&ensemble, 30);

@@ -184,7 +184,7 @@ fn kill_in_the_pause(server: &mut Server, installation: &Installation) {
 fn kill_after(server: &mut Server, line: &str) {
     let (logged, process) = (server.log().len(), server.process_id());
     let command = std::thread::spawn(move || try_reload(process));
-    let wait = oxkeeper_testkit::Wait::USUAL.every(std::time::Duration::from_millis(1));
+    let wait = oxkeeper_testkit::Wait::DEFAULT.every(std::time::Duration::from_millis(1));
     wait.until(line, || server.log()[logged..].contains(line));
     server.kill();
     let outcome = command.join().expect("no panic");

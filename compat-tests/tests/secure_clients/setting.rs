@@ -181,7 +181,7 @@ pub fn output(command: &mut Command) -> String {
     let errors = file.try_clone().expect("a second handle");
     let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(file).stderr(errors));
     assert!(
-        Wait::USUAL.holds(|| !child.is_running()),
+        Wait::DEFAULT.holds(|| !child.is_running()),
         "{command:?} does not end:\n{}",
         fs::read_to_string(&path).unwrap_or_default()
     );

@@ -5,11 +5,11 @@ use core::net::IpAddr;
 
 /// Bound on the identities of a connection for `addauth`. Each forwarded write carries all of them,
 /// and a leader takes 10,000.
-pub const MOST_IDENTITIES: usize = 8192;
+pub const MAX_IDENTITIES: usize = 8192;
 /// Bound on the sum of their lengths.
-pub const MOST_IDENTITY_BYTES: usize = 1 << 20;
+pub const MAX_TOTAL_IDENTITY_BYTES: usize = 1 << 20;
 /// Bound on the length of one of them.
-pub const LONGEST_IDENTITY_BYTES: usize = 64 << 10;
+pub const MAX_IDENTITY_BYTES: usize = 64 << 10;
 
 /// An identity that a connection has proven. It keeps all of them until its end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,9 +46,9 @@ impl Identity {
 /// Returns whether a connection stays within its limits with this identity.
 pub(crate) fn has_room(ids: &[Identity], identity: &Identity) -> bool {
     let bytes = ids.iter().chain([identity]).map(Identity::length).sum::<usize>();
-    let fits = ids.len() < MOST_IDENTITIES
-        && identity.length() <= LONGEST_IDENTITY_BYTES
-        && bytes <= MOST_IDENTITY_BYTES;
+    let fits = ids.len() < MAX_IDENTITIES
+        && identity.length() <= MAX_IDENTITY_BYTES
+        && bytes <= MAX_TOTAL_IDENTITY_BYTES;
     fits || ids.contains(identity)
 }
 

@@ -15,7 +15,7 @@ mod session;
 
 pub use digest::{DigestAlgorithm, UnknownAlgorithm};
 pub use identity::{
-    Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, add_identity, user_name,
+    Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity, user_name,
 };
 pub use mechanism::{Logins, Mechanism, MechanismStep};
 pub use permissions::Permissions;

@@ -1,7 +1,7 @@
 //! Auth packets, the superuser and the options of the schemes.
 
 use oxkeeper_auth::{
-    AuthOutcome, Ensemble, Identity, MOST_IDENTITIES, NameCheck, NameObserver, Permissions,
+    AuthOutcome, Ensemble, Identity, MAX_IDENTITIES, NameCheck, NameObserver, Permissions,
     ProvenScheme, SchemeOptions, Schemes, user_name,
 };
 use oxkeeper_proto::acl::{self, AclEntry, AclList};
@@ -197,7 +197,7 @@ fn identities_have_the_order_of_a_java_server() {
 #[test]
 fn the_identities_of_a_connection_are_limited() {
     let schemes = with(|_| ());
-    for (user_bytes, accepted) in [(5, MOST_IDENTITIES - 1), (60_000, 17), (70_000, 0)] {
+    for (user_bytes, accepted) in [(5, MAX_IDENTITIES - 1), (60_000, 17), (70_000, 0)] {
         let mut ids = vec![Identity::ip(peer())];
         let mut add = |number: usize| {
             let login = format!("{number:05}{}:p", "u".repeat(user_bytes - 5));

@@ -73,7 +73,7 @@ impl CreateMode {
 }
 
 /// The longest time to live that servers accept, milliseconds (40 bits).
-const LONGEST_TTL_MS: i64 = 0xff_ffff_ffff;
+const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 
 /// What a persistent watch covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -555,7 +555,7 @@ fn encode_body(
             return Ok(Some(arm(rule, server_path(chroot, path), watcher)));
         }
         Operation::Raw { op: _, body, watch } => {
-            if body.len() > LONGEST_BODY_BYTES {
+            if body.len() > MAX_BODY_BYTES {
                 return Err(SubmitError::BadArguments);
             }
             out.extend_from_slice(body);
@@ -567,7 +567,7 @@ fn encode_body(
 
 /// Length from which data, paths and raw bodies are refused. No server accepts them, and a frame's
 /// length has 31 bits.
-const LONGEST_BODY_BYTES: usize = 1 << 30;
+const MAX_BODY_BYTES: usize = 1 << 30;
 
 fn arm(rule: TableKind, path: Box<[u8]>, watcher: WatcherId) -> Box<Effect> {
     Box::new(Effect::Arm { rule, path, watcher })
@@ -599,7 +599,7 @@ pub(crate) fn put_path(
     path: &[u8],
     is_sequential: bool,
 ) -> Result<(), SubmitError> {
-    if path.len() > LONGEST_BODY_BYTES || !path::is_valid(path, is_sequential) {
+    if path.len() > MAX_BODY_BYTES || !path::is_valid(path, is_sequential) {
         return Err(SubmitError::BadArguments);
     }
     out.int(chroot.pushed_length(path) as i32);
@@ -608,7 +608,7 @@ pub(crate) fn put_path(
 }
 
 fn put_data(out: &mut Vec<u8>, data: Option<&[u8]>) -> Result<(), SubmitError> {
-    if data.is_some_and(|data| data.len() > LONGEST_BODY_BYTES) {
+    if data.is_some_and(|data| data.len() > MAX_BODY_BYTES) {
         return Err(SubmitError::BadArguments);
     }
     out.buffer(data);
@@ -634,7 +634,7 @@ struct Create<'a> {
 
 fn put_create(out: &mut Vec<u8>, chroot: &Chroot, create: Create<'_>) -> Result<(), SubmitError> {
     let Create { path, data, acl, mode, ttl_ms } = create;
-    let ttl_fits = if mode.is_ttl() { (1..=LONGEST_TTL_MS).contains(&ttl_ms) } else { ttl_ms < 0 };
+    let ttl_fits = if mode.is_ttl() { (1..=MAX_TTL_MS).contains(&ttl_ms) } else { ttl_ms < 0 };
     if !ttl_fits {
         return Err(SubmitError::BadArguments);
     }

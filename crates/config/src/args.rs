@@ -21,9 +21,9 @@ Without arguments, runs a standalone server on port 2181 with its data in ./data
 -D flags are also read from SERVER_JVMFLAGS and JVMFLAGS; the command line takes precedence.";
 
 /// Files beside zoo.cfg that all scripts read.
-pub const FILES_OF_SCRIPTS: &[&str] = &["zookeeper-env.sh", "java.env"];
+pub const SCRIPT_ENV_FILES: &[&str] = &["zookeeper-env.sh", "java.env"];
 /// The file that the scripts and the service of Debian's packages read.
-pub const FILE_OF_PACKAGES: &str = "environment";
+pub const PACKAGE_ENV_FILE: &str = "environment";
 
 /// The origin of definitions that are arguments.
 const COMMAND_LINE: &str = "command line";
@@ -133,9 +133,9 @@ impl Request {
     pub(super) fn lost_wishes(&self) -> Vec<Wish> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
-        for file in FILES_OF_SCRIPTS
+        for file in SCRIPT_ENV_FILES
             .iter()
-            .chain([&FILE_OF_PACKAGES])
+            .chain([&PACKAGE_ENV_FILE])
             .map(|name| zoo_cfg.with_file_name(name))
         {
             let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
@@ -203,7 +203,7 @@ impl Request {
                      with a normal space"
                 }
                 // The script has read the file, so the definition was conditional or unused.
-                () if *name != FILE_OF_PACKAGES && self.definition(SCRIPT_PROPERTY).is_some() => {
+                () if *name != PACKAGE_ENV_FILE && self.definition(SCRIPT_PROPERTY).is_some() => {
                     return None;
                 }
                 () => {
@@ -486,9 +486,9 @@ mod tests {
         let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
         fs::write(directory.path().join("java.env"), script).unwrap();
         let mut request = Request::of_file(&directory.path().join("zoo.cfg"), |_| None);
-        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS).len(), 1);
+        assert_eq!(request.lost_definitions(SCRIPT_ENV_FILES).len(), 1);
         request.define("-Dzookeeper.log.file=zookeeper.log");
-        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS), []);
+        assert_eq!(request.lost_definitions(SCRIPT_ENV_FILES), []);
     }
 
     #[test]
@@ -629,7 +629,7 @@ mod tests {
             "{one}"
         );
         assert!(!all.contains("hunter2"), "{all}");
-        assert_eq!((none, Request::default().lost_definitions(FILES_OF_SCRIPTS)), (vec![], vec![]));
+        assert_eq!((none, Request::default().lost_definitions(SCRIPT_ENV_FILES)), (vec![], vec![]));
     }
 
     #[test]
@@ -645,7 +645,7 @@ mod tests {
         .map(|bytes: Vec<u8>| {
             fs::write(directory.join("environment"), bytes).unwrap();
             request
-                .lost_definitions(&[FILE_OF_PACKAGES])
+                .lost_definitions(&[PACKAGE_ENV_FILE])
                 .pop()
                 .map(|notice| notice.message)
                 .unwrap_or_default()

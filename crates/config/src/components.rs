@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// The server's number in the session ids of a standalone server.
 const STANDALONE_SID: u8 = 1;
 /// Java's shortest time without a leader before a member serves reads only.
-const LEAST_READ_ONLY_MS: u64 = 2000;
+const MIN_READ_ONLY_MS: u64 = 2000;
 
 impl ServerConfig {
     pub fn tree_options(&self) -> TreeOptions {
@@ -117,7 +117,7 @@ impl ServerConfig {
                 _ => LocalSessions::Off,
             },
             read_only_after_ms: (self.read_only_mode_enabled && self.ensemble.is_some())
-                .then(|| tick_ms.max(LEAST_READ_ONLY_MS)),
+                .then(|| tick_ms.max(MIN_READ_ONLY_MS)),
             reports: Arc::default(),
         }
     }

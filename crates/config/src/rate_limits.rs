@@ -16,10 +16,10 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 /// Each request is compared with all rules for paths.
-const MOST_RULES: usize = 1000;
-const MOST_FILE_BYTES: u64 = 1 << 20;
+const MAX_RULES: usize = 1000;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Longer tokens are truncated in messages.
-const LONGEST_SHOWN_CHARS: usize = 80;
+const MAX_SHOWN_CHARS: usize = 80;
 const UNITS: [(&str, u64); 7] = [
     ("b", 1),
     ("kb", 1000),
@@ -57,12 +57,12 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     let error = |line, problem| RateLimitsError { path: path.to_owned(), line, problem };
     let mut bytes = Vec::new();
     let read =
-        File::open(path).and_then(|file| file.take(MOST_FILE_BYTES + 1).read_to_end(&mut bytes));
+        File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
     if let Err(cause) = read {
         let cause = system_text(cause);
         return Err(error(None, format!("cannot be read: {cause}; an empty file sets no limits")));
     }
-    if bytes.len() as u64 > MOST_FILE_BYTES {
+    if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(error(None, "is larger than 1 MiB; check the path".to_owned()));
     }
     parse(&saved::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
@@ -85,8 +85,8 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
                 "duplicate rule for {subject}; put all its rates on one line"
             )));
         }
-        if rules.len() == MOST_RULES {
-            return Err(fail(format!("there are more than {MOST_RULES} rules; combine some")));
+        if rules.len() == MAX_RULES {
+            return Err(fail(format!("there are more than {MAX_RULES} rules; combine some")));
         }
         rules.push(rule);
     }
@@ -232,7 +232,7 @@ fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, Stri
 }
 
 fn shown(word: &str) -> String {
-    format!("{:?}", word.chars().take(LONGEST_SHOWN_CHARS).collect::<String>())
+    format!("{:?}", word.chars().take(MAX_SHOWN_CHARS).collect::<String>())
 }
 
 #[cfg(test)]
@@ -293,7 +293,7 @@ mod tests {
             let (number, problem) = parse(&format!("path /x reads=1\n{line}")).expect_err(line);
             assert!(number == 2 && problem.contains(cause), "{line}: {problem}");
         }
-        let many: String = (0..=MOST_RULES).map(|at| format!("path /{at} reads=1\n")).collect();
-        assert_eq!(parse(&many).map_err(|(line, _)| line), Err(MOST_RULES + 1));
+        let many: String = (0..=MAX_RULES).map(|at| format!("path /{at} reads=1\n")).collect();
+        assert_eq!(parse(&many).map_err(|(line, _)| line), Err(MAX_RULES + 1));
     }
 }

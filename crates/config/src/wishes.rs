@@ -8,7 +8,7 @@ use super::table::{self, Protects};
 use super::value::Value;
 
 /// Properties by which a JVM restricts TLS. They have no effect here.
-const OF_JVM: [&str; 9] = [
+const JVM_PROPERTIES: [&str; 9] = [
     "com.sun.net.ssl.checkRevocation",
     "com.sun.security.enableCRLDP",
     "java.security.properties",
@@ -33,7 +33,7 @@ const FLAG_VARIABLES: [&str; 8] = [
 ];
 /// Beginnings of the variables of images. The rest of a name often spells an option, as in
 /// `ZOOKEEPER_SSL_QUORUM`.
-const BEGINNINGS: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
+const VARIABLE_PREFIXES: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
 /// Variables that do not spell their option.
 const ALIASES: [(&str, &str); 8] = [
     ("ZOO_ADMINSERVER_ENABLED", rows::ADMIN_ENABLE_SERVER.name),
@@ -104,7 +104,7 @@ impl Wish {
 
     /// Returns whether it is one for a JVM.
     pub(super) fn is_for_jvm(&self) -> bool {
-        OF_JVM.contains(&self.option)
+        JVM_PROPERTIES.contains(&self.option)
     }
 
     /// Returns whether the option is enforced with this value, which is `None` if it is not set.
@@ -129,7 +129,7 @@ impl Wish {
 
 /// Returns the names of all options and properties that can protect.
 fn options() -> impl Iterator<Item = &'static str> {
-    table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(OF_JVM)
+    table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
 }
 
 /// Returns the security settings in the variables that a JVM or an image would obey. `variable`
@@ -137,8 +137,8 @@ fn options() -> impl Iterator<Item = &'static str> {
 pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Wish> {
     let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
     let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let of_images =
-        of_images.filter(|name| BEGINNINGS.iter().any(|beginning| name.starts_with(beginning)));
+    let of_images = of_images
+        .filter(|name| VARIABLE_PREFIXES.iter().any(|beginning| name.starts_with(beginning)));
     let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
     let mut wishes = Vec::new();
     // Bitnami's image does not start with this unless clients log in.
@@ -149,8 +149,10 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
     }
     for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
-        let rest =
-            BEGINNINGS.iter().find_map(|beginning| name.strip_prefix(beginning)).map(letters);
+        let rest = VARIABLE_PREFIXES
+            .iter()
+            .find_map(|beginning| name.strip_prefix(beginning))
+            .map(letters);
         let spelled = options()
             .chain(["requireClientAuthScheme"])
             .find(|option| rest == Some(letters(option)));

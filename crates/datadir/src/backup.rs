@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 
 /// Bytes of a log to read at once, at first and at most. A larger record is read as a whole.
 const FIRST_WINDOW_BYTES: usize = 64 << 10;
-const LARGEST_WINDOW_BYTES: usize = 2 << 20;
+const MAX_WINDOW_BYTES: usize = 2 << 20;
 
 /// Time without a change after which a file counts as finished.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
@@ -801,7 +801,7 @@ impl Tail<'_> {
                 let wanted = usize::try_from(length).unwrap_or(0) + RECORD_OVERHEAD_BYTES;
                 if wanted > self.window
                     && self.at + wanted as u64 <= self.file.size()?
-                    && (wanted <= LARGEST_WINDOW_BYTES || self.is_whole(head, wanted)?)
+                    && (wanted <= MAX_WINDOW_BYTES || self.is_whole(head, wanted)?)
                 {
                     self.window = wanted;
                     continue;
@@ -810,7 +810,7 @@ impl Tail<'_> {
             let length = scanned.good_end - FILE_HEADER.len();
             bytes.drain(..FILE_HEADER.len());
             if last.is_some() {
-                self.window = (self.window * 4).min(LARGEST_WINDOW_BYTES.max(self.window));
+                self.window = (self.window * 4).min(MAX_WINDOW_BYTES.max(self.window));
             }
             return Ok((bytes, Next { length, count, last, end: scanned.end }));
         }

@@ -31,7 +31,7 @@ fn string_hash(text: &str) -> u32 {
 /// less than 64 gets a ninth item. (In larger tables such a bin becomes a tree, whose order may
 /// differ. That needs nine colliding names, and is not reproduced here.)
 fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> {
-    const LONGEST_LIST: usize = 8;
+    const MAX_BIN_LENGTH: usize = 8;
     const SMALLEST_WITH_TREES: usize = 64;
     let mut bins = capacity.next_power_of_two();
     let mut placed: Vec<(u32, T)> = Vec::with_capacity(items.len());
@@ -42,7 +42,7 @@ fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> 
         let bin = |hash: u32, bins: usize| hash as usize & (bins - 1);
         if bins < SMALLEST_WITH_TREES
             && placed.iter().filter(|(other, _)| bin(*other, bins) == bin(hash, bins)).count()
-                > LONGEST_LIST
+                > MAX_BIN_LENGTH
         {
             bins *= 2;
         }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// The smallest number of snapshots to keep.
-pub const LEAST_RETAINED: i32 = 3;
+pub const MIN_RETAINED: i32 = 3;
 
 /// Deletes all but the newest `retain` healthy snapshots, and the logs that only older ones need.
 /// Prints the name of each deleted file. The directories are those of zoo.cfg, or the `version-2`

@@ -450,7 +450,7 @@ struct AtTime {
 }
 
 /// The maximum number of clock jumps to report.
-const MOST_STEPS_REPORTED: usize = 5;
+const MAX_REPORTED_CLOCK_JUMPS: usize = 5;
 
 /// Finds the last transaction up to a time. If a clock was wrong, times go back, and other
 /// transactions may be meant: they are reported.
@@ -471,7 +471,7 @@ fn find_time(
             if time <= time_ms {
                 last = Some(record.zxid);
             } else if let Some(before) = end.filter(|end| last == Some(*end))
-                && ends.len() <= MOST_STEPS_REPORTED
+                && ends.len() <= MAX_REPORTED_CLOCK_JUMPS
             {
                 ends.push((before, time));
             }
@@ -499,7 +499,7 @@ fn find_time(
         return Ok(AtTime { zxid: Some(before.zxid), is_before_log: true, notes: vec![note] });
     };
     ends.retain(|(zxid, _)| *zxid != last);
-    let steps = ends.iter().take(MOST_STEPS_REPORTED);
+    let steps = ends.iter().take(MAX_REPORTED_CLOCK_JUMPS);
     let mut notes: Vec<String> = steps
         .map(|(zxid, time)| {
             format!(

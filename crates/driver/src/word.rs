@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream, ToSocketAddr
 use std::time::{Duration, Instant};
 
 /// The longest answer that is read. `cons` and `dump` of a large server have some megabytes.
-const LONGEST_ANSWER_BYTES: u64 = 64 << 20;
+const MAX_ANSWER_BYTES: u64 = 64 << 20;
 
 /// A blocking connection to a server, plain or over TLS. All calls share one deadline.
 pub struct Connection {
@@ -71,7 +71,7 @@ impl Connection {
     /// As [`Connection::open`].
     pub fn read_answer(self) -> io::Result<String> {
         let mut answer = Vec::new();
-        match self.take(LONGEST_ANSWER_BYTES).read_to_end(&mut answer) {
+        match self.take(MAX_ANSWER_BYTES).read_to_end(&mut answer) {
             // A server that closes with unread input resets the connection after its answer.
             Err(error) if error.kind() != ErrorKind::ConnectionReset || answer.is_empty() => {
                 Err(error)

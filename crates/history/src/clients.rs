@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// connection that is noted this much after a transaction may still have made it.
 pub(crate) const ROUNDING_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
-const MOST_CACHED: usize = 20_000;
+const MAX_CACHED: usize = 20_000;
 /// The horizon of the notes beside the logs that are searched.
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
@@ -97,7 +97,7 @@ impl Clients {
         if let Some(known) = sessions.get(&session) {
             return known.clone();
         }
-        if *count > MOST_CACHED {
+        if *count > MAX_CACHED {
             (*sessions, *count) = Default::default();
         }
         let notes = self.book.notes_with_files(session).into_iter();

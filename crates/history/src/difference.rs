@@ -5,9 +5,9 @@ use std::time::Duration;
 
 const CONTEXT_LINES: usize = 3;
 /// After this time the result is still right, but no longer the shortest.
-const LONGEST_SEARCH: Duration = Duration::from_millis(50);
+const MAX_SEARCH: Duration = Duration::from_millis(50);
 /// Beyond this number of lines the tables of the search would be far larger than the values.
-const MOST_LINES: usize = 50_000;
+const MAX_LINES: usize = 50_000;
 
 /// A part of a difference. Its text has its line end, if the value has one there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>
     if before == after {
         return Some(Vec::new());
     }
-    let split = |text: &'a str| text.split_inclusive('\n').take(MOST_LINES + 1).collect::<Vec<_>>();
+    let split = |text: &'a str| text.split_inclusive('\n').take(MAX_LINES + 1).collect::<Vec<_>>();
     let (old, new) = (split(before), split(after));
-    if old.len().max(new.len()) > MOST_LINES {
+    if old.len().max(new.len()) > MAX_LINES {
         return Some(vec![Line::Removed(before), Line::Added(after)]);
     }
-    let compared = TextDiff::configure().timeout(LONGEST_SEARCH).diff_slices(&old, &new);
+    let compared = TextDiff::configure().timeout(MAX_SEARCH).diff_slices(&old, &new);
     let mut lines = Vec::new();
     for group in compared.grouped_ops(CONTEXT_LINES) {
         if !lines.is_empty() {
@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(lines, Some([&first[..], &second].concat()));
         assert_eq!(difference(b"", b"new"), Some(vec![Added("new")]));
         assert_eq!((difference(b"a", b"a"), difference(b"a", b"\xff")), (Some(vec![]), None));
-        let long = "\n".repeat(MOST_LINES + 1);
+        let long = "\n".repeat(MAX_LINES + 1);
         assert_eq!(difference(b"a", long.as_bytes()), Some(vec![Removed("a"), Added(&long)]));
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Read as _};
 
 /// A longer path or name in an ACL is taken for damage, before it costs memory.
-const LONGEST_TEXT_BYTES: usize = 16 << 20;
+const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
 /// `ephemeralOwner` of a container, and the bits in which that of a TTL znode has its time to live.
@@ -247,7 +247,7 @@ impl Body<'_> {
 
     fn text<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Failure> {
         match self.length()?.unwrap_or(0) {
-            length @ ..=LONGEST_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,
+            length @ ..=MAX_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,
             _ => return Err(damaged_length()),
         }
         Ok(buffer)

@@ -11,7 +11,7 @@ use fancy_regex::{Captures, Regex, RegexBuilder};
 use std::fmt;
 
 /// Bounds the time of a match, since clients choose the texts. It allows some milliseconds.
-const MOST_BACKTRACKS: usize = 100_000;
+const MAX_BACKTRACKS: usize = 100_000;
 
 /// A compiled expression.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ impl Pattern {
         let (translated, names) = translation::translate(source)?;
         let compile = |text: &str| {
             let built = RegexBuilder::new(text)
-                .backtrack_limit(MOST_BACKTRACKS)
+                .backtrack_limit(MAX_BACKTRACKS)
                 .backref_fold(Some(|c| c.to_ascii_lowercase()))
                 .build();
             built.map_err(|_| PatternError::Unsupported(source.to_owned()))

@@ -13,7 +13,7 @@ static USES: AtomicU32 = AtomicU32::new(0);
 const ENDING: u32 = 1 << 31;
 
 /// How long the end waits for uses. Only calls that wait for a KDC take longer.
-const PATIENCE: Duration = Duration::from_millis(100);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A use of the library, for which the end of the process waits.
 pub(crate) struct Use(());
@@ -119,7 +119,7 @@ extern "C" fn end(status: c_int, _: *mut c_void) {
     USES.fetch_or(ENDING, Ordering::SeqCst);
     let begin = Instant::now();
     while USES.load(Ordering::SeqCst) != nobody_else {
-        if begin.elapsed() >= PATIENCE {
+        if begin.elapsed() >= EXIT_TIMEOUT {
             // A thread waits for a KDC, and nothing can stop it. So the library's handlers must not
             // run.
             // SAFETY: null stands for all streams of C. Rust's own are flushed before exit handlers

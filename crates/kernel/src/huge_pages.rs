@@ -22,7 +22,7 @@ const FROM_BYTES: u64 = 128 << 20;
 /// or 512 MiB, and that pause would be too long.
 const LARGEST_BLOCK_BYTES: usize = 4 << 20;
 const INTERVAL: Duration = Duration::from_secs(2);
-const LONGEST_INTERVAL: Duration = Duration::from_secs(16);
+const MAX_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
 const REST: u32 = 2;
 /// After this many rounds all blocks are tried again: some may have been freed and allocated again.
@@ -53,7 +53,7 @@ pub fn run(end: &Receiver<()>) {
                     ErrorKind::WouldBlock | ErrorKind::OutOfMemory | ErrorKind::ResourceBusy
                 ) =>
             {
-                interval = (interval * 2).min(LONGEST_INTERVAL);
+                interval = (interval * 2).min(MAX_INTERVAL);
             }
             // The kernel is older than 6.1, or hides the page map.
             Err(error) => {

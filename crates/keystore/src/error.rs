@@ -96,7 +96,7 @@ impl fmt::Display for StoreError {
                 f,
                 "the store uses {count} key derivation iterations, more than the limit of {}; \
                  recreate it with fewer",
-                crate::pbe::MOST_ITERATIONS
+                crate::pbe::MAX_ITERATIONS
             ),
             Self::Certificate(which) => {
                 write!(f, "the certificate {which:?} cannot be read; replace it")

@@ -17,10 +17,10 @@ use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
 /// Java's limit for PKCS12. Under a fuzzer, such a count would look like a hang.
-pub(crate) const MOST_ITERATIONS: u32 = if cfg!(fuzzing) { 2048 } else { 5_000_000 };
+pub(crate) const MAX_ITERATIONS: u32 = if cfg!(fuzzing) { 2048 } else { 5_000_000 };
 
 /// The longest key that a file may have derived, in bytes. Each block of it takes all iterations.
-const LONGEST_KEY: u32 = 128;
+const MAX_KEY: u32 = 128;
 
 /// Why some bytes were not decrypted.
 #[derive(Debug)]
@@ -236,7 +236,7 @@ fn derive(
     let iterations = bounded(parameters.number()?)?;
     let stated =
         (parameters.peek() == Some(der::INTEGER)).then(|| parameters.number()).transpose()?;
-    let length = length.or(stated).filter(|length| (16..=LONGEST_KEY).contains(length));
+    let length = length.or(stated).filter(|length| (16..=MAX_KEY).contains(length));
     let hash = match parameters.optional(der::SEQUENCE)? {
         Some(hash) => Hash::of(Reader::new(hash))?,
         None => &HASHES[0],
@@ -247,7 +247,7 @@ fn derive(
 fn bounded(iterations: u32) -> Result<u32, Failure> {
     match iterations {
         0 => Err(Failure::Malformed),
-        1..=MOST_ITERATIONS => Ok(iterations),
+        1..=MAX_ITERATIONS => Ok(iterations),
         _ => Err(Failure::Store(StoreError::TooManyIterations(iterations))),
     }
 }

@@ -25,10 +25,10 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The longest part of the log that is sent, unless the newest snapshot is longer. A learner
 /// buffers everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
-pub const LONGEST_LOG_BYTES: u64 = 16 << 20;
+pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The same for a learner whose clients a snapshot would disconnect ([`SyncJob::wants_diff`]). It
 /// covers a pause of some seconds at the speed of a disk.
-const LONGEST_WANTED_LOG_BYTES: u64 = 256 << 20;
+const MAX_WANTED_LOG_BYTES: u64 = 256 << 20;
 /// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
 /// from the last indexed record.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -215,9 +215,9 @@ fn plan_by_log(
     let most = match log_share {
         Some(share) if share < 0.0 => return Ok(None),
         Some(share) => (snapshot_bytes as f64 * share) as u64,
-        None => LONGEST_LOG_BYTES.max(snapshot_bytes),
+        None => MAX_LOG_BYTES.max(snapshot_bytes),
     };
-    let most = if job.wants_diff { most.max(LONGEST_WANTED_LOG_BYTES) } else { most };
+    let most = if job.wants_diff { most.max(MAX_WANTED_LOG_BYTES) } else { most };
     // An estimate first, so that no gigabytes are read only to be counted.
     let about = lock(store).log_bytes_from(job.peer_last)?;
     if about > most.saturating_add(SPARE_BYTES) {

@@ -20,7 +20,7 @@ mod replay;
 mod standing;
 mod stream;
 
-pub use catch_up::{LONGEST_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise_within};
+pub use catch_up::{MAX_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise_within};
 pub use ledger::{Ledger, LedgerError, LedgerOptions, Stepped, load_tree};
 pub use load::load;
 pub use members::{last_seen, show_members};

@@ -96,16 +96,16 @@ mod tests {
     /// How much is buffered of a packet that is announced and never ends.
     #[test]
     fn a_packet_with_too_many_identities_is_refused() {
-        const LONGEST: usize = 1 << 16;
+        const MAX: usize = 1 << 16;
         let mut reader = LinkReader::default();
         let count = |reader: &mut LinkReader, bytes: &[u8]| {
-            reader.feed(bytes, LONGEST, None, |_| panic!("nothing is whole"))
+            reader.feed(bytes, MAX, None, |_| panic!("nothing is whole"))
         };
         let head =
             [&1i32.to_be_bytes()[..], &[0; 8], &(-1i32).to_be_bytes(), &10_000i32.to_be_bytes()]
                 .concat();
         count(&mut reader, &head).expect("a packet may begin so");
-        let identity = [&(LONGEST as i32).to_be_bytes()[..], &vec![b'x'; LONGEST]].concat();
+        let identity = [&(MAX as i32).to_be_bytes()[..], &vec![b'x'; MAX]].concat();
         let taken = (0..20_000).take_while(|_| count(&mut reader, &identity).is_ok()).count();
         assert!(
             taken <= 3 && reader.input.len() <= 4 * identity.len(),

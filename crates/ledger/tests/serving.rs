@@ -3,7 +3,7 @@
 //! tests take turns.
 
 use oxkeeper_ledger::{
-    LONGEST_LOG_BYTES, Ledger, LedgerOptions, Means, Served, SharedTree, SnapshotReceiver,
+    Ledger, LedgerOptions, MAX_LOG_BYTES, Means, Served, SharedTree, SnapshotReceiver,
     SnapshotStream, Stepped, Stop, SyncError, open, replay_to, synchronise_within, write_whole,
 };
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
@@ -143,7 +143,7 @@ fn a_learner_too_far_behind_gets_a_new_snapshot() {
     let _turn = TURN.lock();
     let count = 900;
     let leader = Leader::new(count, 20_000);
-    assert!(u64::from(count) * 20_000 > LONGEST_LOG_BYTES);
+    assert!(u64::from(count) * 20_000 > MAX_LOG_BYTES);
     let (served, sent, taken) = leader.serve(at(3), None);
     assert_eq!((served.unwrap(), taken), (snap(&leader), 1));
     assert!(sent < 10_000, "{sent} bytes for an empty tree");

@@ -16,13 +16,13 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// Default number of connections listed per measure.
-pub const USUAL_LIMIT: usize = 100;
-const MOST_ADDRESSES: usize = 20;
+pub const DEFAULT_LIMIT: usize = 100;
+const MAX_ADDRESSES: usize = 20;
 /// Clients choose their identities, and the length of each.
-const MOST_IDENTITIES: usize = 8;
-const LONGEST_IDENTITY_CHARS: usize = 200;
+const MAX_IDENTITIES: usize = 8;
+const MAX_IDENTITY_CHARS: usize = 200;
 /// No rate is computed from a shorter time.
-const LEAST_SPAN_MS: u64 = 1000;
+const MIN_SPAN_MS: u64 = 1000;
 
 /// A connection with what it uses.
 #[derive(Clone, Debug)]
@@ -94,7 +94,7 @@ pub struct Selection {
 
 impl Default for Selection {
     fn default() -> Self {
-        Self { sort: Measure::Cpu, limit: USUAL_LIMIT, session: None, shows_identities: true }
+        Self { sort: Measure::Cpu, limit: DEFAULT_LIMIT, session: None, shows_identities: true }
     }
 }
 
@@ -148,7 +148,7 @@ struct Sample {
 /// Keeps the totals from earlier requests, to compute rates at the next one.
 #[derive(Default)]
 pub struct Rates {
-    /// At least [`LEAST_SPAN_MS`] old, however often somebody asks.
+    /// At least [`MIN_SPAN_MS`] old, however often somebody asks.
     older: Sample,
     newer: Sample,
 }
@@ -172,7 +172,7 @@ impl Rates {
         let with_session = || {
             clients.iter().filter_map(|client| Some((client, client.connection.session.as_ref()?)))
         };
-        if now.mono_ms >= self.newer.at_ms + LEAST_SPAN_MS {
+        if now.mono_ms >= self.newer.at_ms + MIN_SPAN_MS {
             let totals = with_session().map(|(client, session)| {
                 ((client.connection.address, session.id), client.totals())
             });
@@ -202,7 +202,7 @@ impl Rates {
         let [cpu, requests, bytes_in, bytes_out] = std::array::from_fn(|at| {
             // A total that has shrunk was reset by `crst`.
             let grown = totals[at].checked_sub(before[at]).unwrap_or(totals[at]);
-            grown as f64 * 1000.0 / span_ms.max(LEAST_SPAN_MS) as f64
+            grown as f64 * 1000.0 / span_ms.max(MIN_SPAN_MS) as f64
         });
         let [unsent, watches, ephemerals] =
             [client.unsent_bytes, client.watches, client.ephemerals].map(|level| level as f64);
@@ -235,7 +235,7 @@ fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<u
 
 fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> Usage {
     let proven = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
-    let most = if shows_identities { MOST_IDENTITIES } else { 0 };
+    let most = if shows_identities { MAX_IDENTITIES } else { 0 };
     let [cpu_percent, requests_per_s, bytes_in_per_s, bytes_out_per_s, ..] =
         figures.map(|rate| (rate * 1000.0).round() / 1000.0);
     Usage {
@@ -265,7 +265,7 @@ fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> 
 
 /// Returns an identity as `whoAmI` shows it, without the hash of a password.
 fn shown(identity: &Identity) -> String {
-    let name: String = user_name(identity).chars().take(LONGEST_IDENTITY_CHARS).collect();
+    let name: String = user_name(identity).chars().take(MAX_IDENTITY_CHARS).collect();
     format!("{}:{name}", identity.scheme)
 }
 
@@ -278,7 +278,7 @@ fn hosts(clients: &[Client]) -> Vec<Host> {
     }
     let mut counts: Vec<(IpAddr, u64)> = counts.into_iter().collect();
     counts.sort_unstable_by_key(|(host, count)| (Reverse(*count), *host));
-    let first = counts.into_iter().take(MOST_ADDRESSES);
+    let first = counts.into_iter().take(MAX_ADDRESSES);
     first.map(|(host, connections)| Host { host: host.to_string(), connections }).collect()
 }
 
@@ -339,7 +339,7 @@ mod tests {
         let mut rates = Rates::default();
         let first = ask(&mut rates, 100_000, &clients, Selection::default());
         assert_eq!(first["clients"][0]["cpu_percent"], 50.0);
-        assert_eq!(first["clients"].as_array().map(Vec::len), Some(USUAL_LIMIT));
+        assert_eq!(first["clients"].as_array().map(Vec::len), Some(DEFAULT_LIMIT));
         assert_eq!(first["connection_count"], 1000);
         assert_eq!(first["addresses"][0], json!({"host": "10.0.0.2", "connections": 989}));
         clients[0x100].processor_ns += 1_500_000_000;

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The longest sleep of the watchdog's thread, and so the delay of its end.
-const LONGEST_SLEEP: Duration = Duration::from_millis(100);
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 
 /// Notifies the service manager that the server stops when it is dropped.
 pub struct Notifier {
@@ -102,7 +102,7 @@ fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
                     check();
                     manager.send("WATCHDOG=1");
                 }
-                thread::sleep(LONGEST_SLEEP.min(pause));
+                thread::sleep(MAX_SLEEP.min(pause));
             }
         };
         if let Err(error) = thread::Builder::new().name("Watchdog".to_owned()).spawn(watch) {

@@ -24,7 +24,7 @@ use std::{fmt, io};
 const RESERVE_ONE_OF: u64 = 6;
 const LARGEST_RESERVE: u64 = 1024;
 /// So many strangers may be on a port, however low the limit is, until descriptors are exhausted.
-const LEAST_STRANGERS: u64 = 4;
+const MIN_UNIDENTIFIED: u64 = 4;
 
 /// The lowest number that an accepted socket has had: about as many are the server's own.
 static LOWEST_ACCEPTED: AtomicU64 = AtomicU64::new(u64::MAX);
@@ -75,7 +75,7 @@ impl DescriptorSupply {
             return 1;
         }
         let share = if self.admits_client() { self.limit / 8 } else { self.reserve / 16 };
-        usize::try_from(share.max(LEAST_STRANGERS)).map_or(wanted, |share| share.min(wanted))
+        usize::try_from(share.max(MIN_UNIDENTIFIED)).map_or(wanted, |share| share.min(wanted))
     }
 }
 

@@ -8,9 +8,9 @@ use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
 /// The longest record: 16 KB with a header, padding and what proves that it is genuine.
-const LONGEST_RECORD: usize = 5 + 16_384 + 2048;
+const MAX_RECORD: usize = 5 + 16_384 + 2048;
 /// Data that are encrypted for one call of the socket.
-const MOST_SEALED: usize = 256 * 1024;
+const MAX_SEALED: usize = 256 * 1024;
 /// Data in a full record.
 const RECORD_DATA: usize = 16_384;
 /// Larger buffers are freed when they are empty.
@@ -90,9 +90,9 @@ impl Protected {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
-            let is_aside = rest.len() < LONGEST_RECORD;
+            let is_aside = rest.len() < MAX_RECORD;
             let received = if is_aside {
-                let mut aside = vec![0; LONGEST_RECORD];
+                let mut aside = vec![0; MAX_RECORD];
                 let received = self.receive(socket, &mut aside);
                 self.ready.extend_from_slice(
                     &aside[..received.as_ref().map_or(0, |received| received.data)],
@@ -165,16 +165,16 @@ impl Protected {
         Ok(std::mem::take(&mut self.promised))
     }
 
-    /// Encrypts the first [`MOST_SEALED`] bytes, and returns their number. The ends of slices are
+    /// Encrypts the first [`MAX_SEALED`] bytes, and returns their number. The ends of slices are
     /// joined, so that a header does not take a record of its own.
     fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [data] = slices {
-            let data = &data[..data.len().min(MOST_SEALED)];
+            let data = &data[..data.len().min(MAX_SEALED)];
             return self.protection.seal(data, &mut self.sealed).map(|()| data.len());
         }
         let (mut count, mut joined) = (0, Vec::new());
         for slice in slices {
-            let mut data = &slice[..slice.len().min(MOST_SEALED - count)];
+            let mut data = &slice[..slice.len().min(MAX_SEALED - count)];
             count += data.len();
             if joined.len() + data.len() >= RECORD_DATA {
                 let (filling, rest) = data.split_at(RECORD_DATA - joined.len());

@@ -10,7 +10,7 @@ use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(20));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
 const MAX_FRAME: usize = 1 << 20;
 
 /// One accepted connection, its poll, and the far end.
@@ -32,7 +32,7 @@ fn accept(listener: &mut Listener) -> (Stream, SocketAddr) {
             return accepted;
         }
         let mut events = Events::with_capacity(4);
-        poll.poll(&mut events, PATIENCE).unwrap();
+        poll.poll(&mut events, TIMEOUT).unwrap();
         assert!(!events.is_empty(), "nobody came");
     }
 }
@@ -87,7 +87,7 @@ impl Pair {
     /// Waits for an event; whether it says that the peer has closed.
     fn wait(&mut self) -> bool {
         let mut events = Events::with_capacity(4);
-        self.poll.poll(&mut events, PATIENCE).unwrap();
+        self.poll.poll(&mut events, TIMEOUT).unwrap();
         assert!(!events.is_empty(), "nothing happened");
         events.iter().any(|event| event.is_read_closed())
     }
@@ -309,7 +309,7 @@ fn connecting_tells_success_and_failure() {
         let mut poll = Poll::new().unwrap();
         poll.registry().register(stream, Token(0), Interest::WRITABLE).unwrap();
         let mut events = Events::with_capacity(4);
-        poll.poll(&mut events, PATIENCE).unwrap();
+        poll.poll(&mut events, TIMEOUT).unwrap();
         assert!(!events.is_empty());
     };
     let mut stream = Stream::connect(address).unwrap();
@@ -362,7 +362,7 @@ fn only_a_sleeper_is_woken() {
     assert!(wakeup.fall_asleep(|| !queue.is_empty()));
     queue.push(2).unwrap();
     queue.put_all(&mut vec![3, 4]).unwrap();
-    poll.poll(&mut events, PATIENCE).unwrap();
+    poll.poll(&mut events, TIMEOUT).unwrap();
     assert_eq!(events.iter().map(|event| event.token()).collect::<Vec<_>>(), [Token(7)]);
     wakeup.awake();
 
@@ -384,7 +384,7 @@ fn only_a_sleeper_is_woken() {
     poll.poll(&mut events, Some(Duration::ZERO)).unwrap();
     assert!(events.is_empty());
     queue.wake();
-    poll.poll(&mut events, PATIENCE).unwrap();
+    poll.poll(&mut events, TIMEOUT).unwrap();
     assert_eq!(events.iter().map(|event| event.token()).collect::<Vec<_>>(), [Token(7)]);
     assert!(!wakeup.is_asleep());
 }
@@ -405,7 +405,7 @@ fn nothing_pushed_is_slept_over() {
     let (mut seen, mut taken) = (0, Vec::new());
     while seen < 3 * EACH {
         if wakeup.fall_asleep(|| !queue.is_empty()) {
-            poll.poll(&mut events, PATIENCE).unwrap();
+            poll.poll(&mut events, TIMEOUT).unwrap();
             assert!(!events.is_empty(), "a waking was lost after {seen} items");
             wakeup.awake();
         }

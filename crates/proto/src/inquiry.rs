@@ -12,4 +12,4 @@
 pub const MARK: &[u8] = b"oxkeeper?";
 
 /// The longest JSON text of an inquiry.
-pub const LONGEST_BYTES: usize = 16 << 10;
+pub const MAX_BYTES: usize = 16 << 10;

@@ -101,7 +101,7 @@ pub enum EpochBegin {
 
 impl Begins {
     /// Length of the longest list. The oldest epochs are removed first.
-    const MOST: usize = 256;
+    const MAX_ENTRIES: usize = 256;
 
     /// Creates the list of an empty history, of which everything is known.
     pub fn of_nothing() -> Self {
@@ -126,7 +126,7 @@ impl Begins {
         let is_very_first =
             || last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last);
         if zxid.epoch() != last.epoch() || is_very_first() {
-            if self.0.len() >= Self::MOST {
+            if self.0.len() >= Self::MAX_ENTRIES {
                 self.0.remove(0);
             }
             self.0.push(Milestone::of(zxid, payload));
@@ -157,7 +157,7 @@ impl Begins {
     /// should contain and does not. A log file is missing then.
     pub fn missing_in(&self, snapshot: Zxid, log: &Self, through: Zxid) -> Option<Zxid> {
         // A full list of the log may have lost its oldest epochs, so it proves nothing.
-        if log.0.len() >= Self::MOST {
+        if log.0.len() >= Self::MAX_ENTRIES {
             return None;
         }
         let is_expected = |zxid: Zxid| zxid > snapshot && zxid <= through;
@@ -170,7 +170,7 @@ impl Begins {
     pub fn extended(mut self, later: &Self) -> Self {
         let known = self.0.last().map_or(Zxid(-1), |last| last.zxid);
         self.0.extend(later.0.iter().filter(|begin| begin.zxid > known));
-        let surplus = self.0.len().saturating_sub(Self::MOST);
+        let surplus = self.0.len().saturating_sub(Self::MAX_ENTRIES);
         self.0.drain(..surplus);
         self
     }

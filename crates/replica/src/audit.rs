@@ -19,7 +19,7 @@ use std::sync::Arc;
 const LENGTH_BYTES: usize = 4;
 /// Bound on the user names in the further lines of a multi, whose log would otherwise grow with the
 /// product of names and operations.
-const MOST_REPEATED_USER_BYTES: usize = 512;
+const MAX_REPEATED_USER_BYTES: usize = 512;
 
 /// One line. Fields that are `None` are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -244,12 +244,12 @@ impl Waiting {
 }
 
 fn shortened(users: &Arc<str>) -> Arc<str> {
-    if users.len() <= MOST_REPEATED_USER_BYTES {
+    if users.len() <= MAX_REPEATED_USER_BYTES {
         return Arc::clone(users);
     }
     let beginning = users
         .char_indices()
-        .take_while(|(at, _)| *at < MOST_REPEATED_USER_BYTES)
+        .take_while(|(at, _)| *at < MAX_REPEATED_USER_BYTES)
         .map(|(_, character)| character);
     beginning.chain("...".chars()).collect::<String>().into()
 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 /// Size of a block. It is freed or reused when its last piece is dropped.
 const BLOCK_BYTES: usize = 64 << 10;
 /// A longer piece would waste the rest of a block, and keep its small neighbours in memory.
-const LONGEST_PIECE: usize = BLOCK_BYTES / 8;
+const MAX_PIECE: usize = BLOCK_BYTES / 8;
 
 #[derive(Default)]
 pub(crate) struct Blocks {
@@ -16,7 +16,7 @@ pub(crate) struct Blocks {
 impl Blocks {
     #[inline]
     pub fn copy(&mut self, bytes: &[u8]) -> Bytes {
-        if bytes.len() > LONGEST_PIECE {
+        if bytes.len() > MAX_PIECE {
             return Bytes::copy_from_slice(bytes);
         }
         if self.block.capacity() < bytes.len() {

@@ -15,7 +15,7 @@ pub const PING_XID: i32 = -2;
 pub const ERROR: std::ops::Range<usize> = 16..20;
 
 /// Length of the longest frame without its length field, which is a signed number of 32 bits.
-pub const LONGEST_BYTES: usize = i32::MAX as usize;
+pub const MAX_BYTES: usize = i32::MAX as usize;
 /// Data, lists and events of this length are shared by the replies that carry them.
 pub const SHARED_FROM_BYTES: usize = 8 << 10;
 
@@ -113,10 +113,10 @@ mod tests {
             out.int(5);
             (end_with_gaps(&mut out, start, gap_bytes), out)
         };
-        let (fits, longest) = ended(LONGEST_BYTES - 20);
+        let (fits, longest) = ended(MAX_BYTES - 20);
         assert!(fits && longest[1..5] == i32::MAX.to_be_bytes());
         let mut refusal = vec![9];
         header(&mut refusal, 7, 8, ErrorCode::MARSHALLING_ERROR);
-        assert_eq!(ended(LONGEST_BYTES - 19), (false, refusal));
+        assert_eq!(ended(MAX_BYTES - 19), (false, refusal));
     }
 }

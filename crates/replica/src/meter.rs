@@ -59,7 +59,7 @@ pub struct PathLog {
 }
 
 /// Longer paths are truncated.
-const LONGEST_PATH_BYTES: usize = 512;
+const MAX_PATH_BYTES: usize = 512;
 
 impl PathLog {
     /// Sets the rate: on average one of this many uses is sampled, 1 for all, 0 for none.
@@ -105,7 +105,7 @@ impl PathLog {
             // From 0 to 2 (n - 1), which is n - 1 on average.
             self.skip = random % (2 * self.one_of - 1);
         }
-        let end = (0..=path.len().min(LONGEST_PATH_BYTES))
+        let end = (0..=path.len().min(MAX_PATH_BYTES))
             .rev()
             .find(|end| path.is_char_boundary(*end))
             .unwrap_or(0);

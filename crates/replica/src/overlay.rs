@@ -214,7 +214,7 @@ pub struct Overlay {
 }
 
 /// Number of chains at the beginning.
-const FEWEST_HEADS: usize = 64;
+const MIN_HEADS: usize = 64;
 /// Number of nodes whose chains are next to each other.
 const NEIGHBOURS: u32 = 64;
 
@@ -226,7 +226,7 @@ impl Overlay {
             permissions: None,
             changes: VecDeque::new(),
             first: 1,
-            heads: vec![0; FEWEST_HEADS],
+            heads: vec![0; MIN_HEADS],
             hasher: Seeded::default(),
             named: 0,
             names: String::new(),
@@ -419,7 +419,7 @@ impl Overlay {
         if self.named == 0 {
             self.names_start += self.names.len() as u64;
             self.names.clear();
-        } else if self.names.len() > MOST_UNUSED_BYTES {
+        } else if self.names.len() > MAX_UNUSED_BYTES {
             self.drop_unused_names();
         }
     }
@@ -433,7 +433,7 @@ impl Overlay {
     /// Frees the spare capacity that a large transaction has left, if nothing is pending.
     pub fn shrink(&mut self) {
         if self.changes.is_empty() {
-            (self.changes, self.heads) = (VecDeque::new(), vec![0; FEWEST_HEADS]);
+            (self.changes, self.heads) = (VecDeque::new(), vec![0; MIN_HEADS]);
             self.names.shrink_to_fit();
             self.children.clear();
         }
@@ -501,7 +501,7 @@ impl Overlay {
 
 /// Paths of applied changes are removed only from a buffer above this size, since that moves the
 /// rest.
-const MOST_UNUSED_BYTES: usize = 64 << 10;
+const MAX_UNUSED_BYTES: usize = 64 << 10;
 
 impl Change {
     /// Returns the owner of the node if the change creates one.

@@ -95,7 +95,7 @@ impl From<ErrorCode> for Refused {
 /// no client accepts a reply of this size.
 pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 /// Longest list of names that leaves room in a frame for the header, the count and a Stat.
-const LONGEST_LIST_BYTES: usize = frame::LONGEST_BYTES - 16 - 4 - 68;
+const MAX_LIST_BYTES: usize = frame::MAX_BYTES - 16 - 4 - 68;
 
 impl<'a> Reading<'a> {
     /// Appends the reply to a read. For SetWatches, the events that the client missed come first.
@@ -306,7 +306,7 @@ impl<'a> Reading<'a> {
     ) -> Result<(), Refused> {
         let shared = match self.tree.listed_bytes(node.id()) {
             ..SHARED_FROM_BYTES => None,
-            SHARED_FROM_BYTES..=LONGEST_LIST_BYTES => self.tree.shared_children(node.id()),
+            SHARED_FROM_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
             _ => {
                 self.excess = Some(Excess::Frame);
                 return Err(ErrorCode::MARSHALLING_ERROR.into());

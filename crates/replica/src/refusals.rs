@@ -7,7 +7,7 @@ use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_proto::SessionId;
 
 /// Maximum number of sessions logged per reason and interval, once each.
-const MOST_SESSIONS: usize = 5;
+const MAX_SESSIONS: usize = 5;
 const INTERVAL_MS: u64 = 10_000;
 
 /// Why a write is refused.
@@ -115,7 +115,7 @@ impl Refusals {
         if !limiter.is_closed(now_ms) {
             sessions.clear();
         }
-        if sessions.len() == MOST_SESSIONS || sessions.contains(&session) {
+        if sessions.len() == MAX_SESSIONS || sessions.contains(&session) {
             limiter.leave_out(1);
             return None;
         }

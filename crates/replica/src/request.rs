@@ -376,7 +376,7 @@ pub mod create_flags {
 }
 
 /// Operations of a multi for which memory is reserved at once.
-const MOST_RESERVED: usize = 128;
+const MAX_RESERVED: usize = 128;
 
 /// Reusable buffer for the writes of the next multi.
 #[derive(Default)]
@@ -392,7 +392,7 @@ impl SpareWrites {
     /// Drops the writes, and keeps their memory unless it is unusually much.
     #[inline]
     pub fn give_back(&mut self, writes: Vec<WriteRequest<'_>>) {
-        if writes.capacity() <= MOST_RESERVED {
+        if writes.capacity() <= MAX_RESERVED {
             self.0 = emptied(writes);
         }
     }
@@ -473,7 +473,7 @@ pub(crate) fn read_multi_into<'a>(
         if writes.is_empty() {
             // The other operations probably have the length of the first one.
             let left = r.rest().len();
-            writes.reserve((length / (length - left)).min(MOST_RESERVED));
+            writes.reserve((length / (length - left)).min(MAX_RESERVED));
         }
         writes.push(write);
     }

@@ -32,14 +32,14 @@ pub struct Ended {
 
 impl Ended {
     /// More sessions than can end before the link of a silent learner times out.
-    const MOST: usize = 1 << 16;
+    const MAX_ENTRIES: usize = 1 << 16;
 
     /// Adds a session. Drops the oldest one if there are too many.
     pub fn note(&mut self, id: SessionId) {
         if self.known.insert(id) {
             self.in_order.push_back(id);
         }
-        if self.in_order.len() > Self::MOST {
+        if self.in_order.len() > Self::MAX_ENTRIES {
             self.in_order.pop_front().map(|oldest| self.known.remove(&oldest));
         }
     }

@@ -205,7 +205,7 @@ fn pauses_shorter_than_the_timeout_end_no_session() {
 #[test]
 fn a_report_that_is_entered_in_slices_keeps_all_its_sessions_alive() {
     let mut world = Ensemble::new([0, 700, 1300]);
-    world.set_slices(Slices { slice: 4, ..Slices::USUAL });
+    world.set_slices(Slices { slice: 4, ..Slices::DEFAULT });
     let (leader, [follower, _]) = (world.leader(), world.followers());
     let clients: Vec<_> = (0..60).map(|_| world.client(follower, 4000)).collect();
     let (silent, pinging) = clients.split_first().expect("there are some");

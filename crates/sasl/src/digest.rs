@@ -11,8 +11,8 @@ use oxkeeper_proto::java_string;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-const LONGEST_RESPONSE: usize = 4096;
-const LONGEST_CHALLENGE: usize = 2048;
+const MAX_RESPONSE: usize = 4096;
+const MAX_CHALLENGE: usize = 2048;
 
 /// Who logs in to whom. It decides the names that both sides put into their hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl DigestAcceptor {
     }
 
     fn check(&self, response: &[u8]) -> Result<Verdict, Refusal> {
-        if response.len() > LONGEST_RESPONSE {
+        if response.len() > MAX_RESPONSE {
             return Err(Refusal::Malformed("the response is too long"));
         }
         let directives = Directives::parse(response)?;
@@ -176,7 +176,7 @@ impl DigestInitiator {
     }
 
     fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, String), Refusal> {
-        if challenge.len() > LONGEST_CHALLENGE {
+        if challenge.len() > MAX_CHALLENGE {
             return Err(Refusal::Malformed("the challenge is too long"));
         }
         let directives = Directives::parse(challenge)?;

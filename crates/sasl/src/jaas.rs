@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// The sections that ZooKeeper's options name unless they are set. Errors may always show these.
-const USUAL_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
+const STANDARD_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
 
 /// A file that was read: sections by name, each with its modules.
 #[derive(Clone, Debug, Default)]
@@ -210,7 +210,7 @@ impl JaasFile {
             let name = parser.next.text().unwrap_or_default();
             let position = parser.position();
             parser.section = Some(name.clone())
-                .filter(|name| !position.is_secret || USUAL_SECTIONS.contains(&name.as_str()));
+                .filter(|name| !position.is_secret || STANDARD_SECTIONS.contains(&name.as_str()));
             parser.advance();
             let modules = parser.section()?;
             if sections.insert(name, modules).is_some() {

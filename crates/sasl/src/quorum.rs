@@ -10,9 +10,9 @@ use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
 const HEAD: usize = 16;
 /// Tickets of users in many groups of a Windows domain are the largest tokens.
-const LONGEST_TOKEN: usize = 64 * 1024;
+const MAX_TOKEN: usize = 64 * 1024;
 /// Java's limit.
-const MOST_ROUNDS: u8 = 5;
+const MAX_ROUNDS: u8 = 5;
 
 const IN_PROGRESS: i32 = 0;
 const SUCCESS: i32 = 1;
@@ -41,7 +41,7 @@ fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
     } else {
         usize::try_from(length).map_err(|_| QuorumError::Malformed)?
     };
-    if length > LONGEST_TOKEN {
+    if length > MAX_TOKEN {
         return Err(QuorumError::Malformed);
     }
     if received.len() < HEAD + length {
@@ -139,7 +139,7 @@ impl QuorumAcceptor {
             let verdict = self.acceptor.step(&token).and_then(|verdict| {
                 if let Verdict::Done(peer) = &verdict {
                     self.members.admit(peer)?;
-                } else if self.rounds > MOST_ROUNDS {
+                } else if self.rounds > MAX_ROUNDS {
                     return Err(Refusal::Malformed("too many SASL rounds"));
                 }
                 Ok(verdict)
@@ -200,7 +200,7 @@ impl QuorumInitiator {
                         _ => Err(QuorumError::Refused(Refusal::UnprovenServer)),
                     };
                 }
-                IN_PROGRESS if !self.is_proven && self.rounds <= MOST_ROUNDS => {
+                IN_PROGRESS if !self.is_proven && self.rounds <= MAX_ROUNDS => {
                     self.step(&token, unsent)?
                 }
                 ERROR => return Err(QuorumError::RefusedByPeer),

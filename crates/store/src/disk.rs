@@ -111,7 +111,7 @@ pub trait Disk: Send + Sync {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let size = file.size()?;
-        if size > LONGEST_SMALL_FILE_BYTES {
+        if size > MAX_SMALL_FILE_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("the file is unexpectedly large ({size} bytes)"),
@@ -173,7 +173,7 @@ impl io::Read for FileReader {
 }
 
 /// The longest file that [`Disk::read`] reads.
-pub const LONGEST_SMALL_FILE_BYTES: u64 = 16 << 20;
+pub const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
 /// The step in which the data of a padded file are searched.
 const DATA_STEP_BYTES: u64 = 1 << 20;
 

@@ -15,7 +15,7 @@ const CHUNKS_AHEAD: usize = 3;
 const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
 /// The longest range that is put together from chunks. A longer one may come from a corrupt length,
 /// and is left to the window, which checks the sum before it holds the record.
-const LONGEST_JOINED_BYTES: usize = 4 << 20;
+const MAX_JOINED_BYTES: usize = 4 << 20;
 
 /// See [`LogFile::bytes_ahead`](crate::log_bytes::LogFile::bytes_ahead). A range that does not
 /// continue the pass is read through the window.
@@ -48,7 +48,7 @@ impl LogAhead {
 
     /// Puts a range into `joined`. Returns false if it does not continue the pass.
     fn join(&mut self, range: &Range<usize>) -> io::Result<bool> {
-        if self.feed.is_none() || range.len() > LONGEST_JOINED_BYTES {
+        if self.feed.is_none() || range.len() > MAX_JOINED_BYTES {
             return Ok(false);
         }
         let in_chunk = self.chunk_start..=self.chunk_end();
@@ -129,7 +129,7 @@ impl LogBytes for LogAhead {
         range: Range<usize>,
         visit: &mut dyn FnMut(&[u8]) -> bool,
     ) -> io::Result<()> {
-        if range.len() > LONGEST_JOINED_BYTES || !self.join(&range)? {
+        if range.len() > MAX_JOINED_BYTES || !self.join(&range)? {
             return self.window.pass(range, visit);
         }
         visit(&self.joined[range.start - self.joined_start..range.end - self.joined_start]);

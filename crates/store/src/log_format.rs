@@ -29,9 +29,9 @@ pub const ERROR_TYPE: i32 = -1;
 /// The most bytes that the writer leaves without an fsync, and so the longest part of a log that
 /// one power cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry
 /// megabytes of data each.
-pub const LONGEST_BATCH_BYTES: usize = 8 << 20;
+pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
-/// The length of one write. A single record that exceeds [`LONGEST_BATCH_BYTES`] is also fsynced in
+/// The length of one write. A single record that exceeds [`MAX_BATCH_BYTES`] is also fsynced in
 /// such pieces, so that a power cut can damage only the last one.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
@@ -290,7 +290,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
     if data_end < FILE_HEADER.len() && FILE_HEADER.starts_with(bytes.get(0..data_end)?) {
         return Ok(LogEnd::Torn { records_follow: false });
     }
-    if data_end <= LONGEST_BATCH_BYTES
+    if data_end <= MAX_BATCH_BYTES
         && bytes.length() >= SECTOR_BYTES
         && is_zero(bytes.get(0..SECTOR_BYTES)?)
     {
@@ -352,7 +352,7 @@ fn judge(
         _ => false,
     };
     let in_flight = match data_end - offset {
-        ..=LONGEST_BATCH_BYTES => Some(offset),
+        ..=MAX_BATCH_BYTES => Some(offset),
         // A record longer than a batch: all but its last piece was fsynced before.
         _ if whole_to + PIECE_BYTES > data_end => {
             Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
@@ -577,7 +577,7 @@ mod tests {
     #[test]
     fn a_missing_sector_at_the_end_of_a_very_long_record_is_a_torn_write() {
         let data: Vec<u8> =
-            (0..LONGEST_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
+            (0..MAX_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
         let whole = log(&[payload(1, b"one"), payload(2, &data)], 1000);
         let data_end = whole.len() - 1000;
         for (from_end, expected) in

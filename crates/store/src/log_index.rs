@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// One place in so many bytes of a log is noted.
 const STEP_BYTES: u64 = 4 << 20;
 /// 16 GiB of log.
-const MOST_PLACES: usize = 4096;
+const MAX_WAYPOINTS: usize = 4096;
 /// Bounds the descriptors from which removed logs can be copied back.
 const MAX_KEPT_LOGS: usize = 16;
 
@@ -139,7 +139,7 @@ impl LogIndex {
         let Notes { logs, announced, .. } = &*self.lock();
         *announced == Some(first)
             || logs.iter().any(|log| log.first == first)
-            || (logs.len() == MOST_PLACES && first < logs[0].first)
+            || (logs.len() == MAX_WAYPOINTS && first < logs[0].first)
     }
 
     /// Forgets a log and all earlier ones.
@@ -173,7 +173,7 @@ impl LogIndex {
 
 /// Adds to the end; the oldest goes if there are too many.
 fn push<T>(notes: &mut VecDeque<T>, note: T) {
-    if notes.len() >= MOST_PLACES {
+    if notes.len() >= MAX_WAYPOINTS {
         notes.pop_front();
     }
     notes.push_back(note);

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The fewest snapshots that are retained, as in Java.
-pub const LEAST_RETAINED: usize = 3;
+pub const MIN_RETAINED: usize = 3;
 
 /// A snapshot that was not verified yet.
 pub struct Unread {
@@ -76,7 +76,7 @@ impl Store {
         let mut retained = Vec::new();
         for (zxid, entry) in found.iter().filter(|(_, entry)| names::is_plain_snapshot(&entry.name))
         {
-            if retained.len() == retain.max(LEAST_RETAINED) {
+            if retained.len() == retain.max(MIN_RETAINED) {
                 break;
             }
             let key = (entry.name.clone(), entry.size);

@@ -27,7 +27,7 @@ use std::io::Write as _;
 use std::net::SocketAddr;
 
 /// Words are cut to this length, since clients choose them.
-const LONGEST_WORD_BYTES: usize = 256;
+const MAX_FIELD_BYTES: usize = 256;
 /// The length of the checksum with its blank, and of the session behind it.
 const SUM_BYTES: usize = 9;
 const SESSION_BYTES: usize = 16;
@@ -72,7 +72,7 @@ pub struct Client {
 
 impl Client {
     /// A note has no more identities than this.
-    pub const MOST_IDENTITIES: usize = 8;
+    pub const MAX_IDENTITIES: usize = 8;
 }
 
 impl Note {
@@ -94,7 +94,7 @@ impl Note {
                 client
                     .identities
                     .iter()
-                    .take(Client::MOST_IDENTITIES)
+                    .take(Client::MAX_IDENTITIES)
                     .for_each(|id| push_word(out, id));
             }
             Fact::Ended { by } => push_word(out, by),
@@ -117,7 +117,7 @@ impl Note {
             name @ ("connected" | "identified") => {
                 let address = words.next()?.parse().ok()?;
                 let identities =
-                    words.take(Client::MOST_IDENTITIES).map(word).collect::<Option<_>>()?;
+                    words.take(Client::MAX_IDENTITIES).map(word).collect::<Option<_>>()?;
                 let client = Client { address, identities };
                 if name == "connected" { Fact::Connected(client) } else { Fact::Identified(client) }
             }
@@ -148,7 +148,7 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 
 fn push_word(out: &mut Vec<u8>, text: &str) {
     out.push(b' ');
-    let end = (0..=LONGEST_WORD_BYTES).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    let end = (0..=MAX_FIELD_BYTES).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
     for byte in text[..end].bytes() {
         if byte <= b' ' || matches!(byte, b'%' | 0x7f) {
             let _ = write!(out, "%{byte:02x}");
@@ -166,7 +166,7 @@ fn word(escaped: &str) -> Option<String> {
         text.push(u8::from_str_radix(digits, 16).ok().filter(u8::is_ascii)?.into());
         text.push_str(rest);
     }
-    (text.len() <= LONGEST_WORD_BYTES).then_some(text)
+    (text.len() <= MAX_FIELD_BYTES).then_some(text)
 }
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ mod tests {
     fn long_and_many_identities_are_cut() {
         let long = format!("a{}", "ü".repeat(5000));
         let (_, line) = line(Fact::Identified(client(&[long.as_str(); 100])));
-        let expected = Fact::Identified(client(&[&long[..255]; Client::MOST_IDENTITIES]));
+        let expected = Fact::Identified(client(&[&long[..255]; Client::MAX_IDENTITIES]));
         assert_eq!(Note::decode(&line).map(|note| note.fact), Some(expected));
     }
 

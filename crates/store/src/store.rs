@@ -502,14 +502,14 @@ impl Store {
     /// Returns the mark of a logged transaction; unknown if no log has it, or if too much would
     /// have to be read.
     pub fn mark_at(&self, zxid: Zxid) -> Mark {
-        const LONGEST_LOG_BYTES: u64 = 256 << 20;
+        const MAX_LOG_BYTES: u64 = 256 << 20;
         let find = || -> io::Result<Option<Mark>> {
             let logs = self.logs()?;
             let Some((_, name)) = logs.iter().rfind(|(first, _)| *first <= zxid) else {
                 return Ok(None);
             };
             let file = LogFile::open(&self.disk, &self.directories.logs(), name)?;
-            if file.length() > LONGEST_LOG_BYTES {
+            if file.length() > MAX_LOG_BYTES {
                 return Ok(None);
             }
             let mut mark = None;

@@ -15,7 +15,7 @@ use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_no_space};
 use crate::integrity::KnownLog;
 use crate::log_directory::{LogDirectory, Logs};
 use crate::log_format::{
-    FILE_HEADER, LONGEST_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
+    FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
 };
 use crate::log_index::{LogIndex, Waypoint};
 use crate::names;
@@ -232,7 +232,7 @@ impl TxnLog {
 
     /// Appends transactions (header, body, digest; in order of their zxids), usually with one
     /// write. They are durable when [`TxnLog::sync`] has returned. Fsyncs by itself when more than
-    /// [`LONGEST_BATCH_BYTES`] are not durable.
+    /// [`MAX_BATCH_BYTES`] are not durable.
     ///
     /// # Panics
     /// If a payload is shorter than a transaction header.
@@ -244,9 +244,9 @@ impl TxnLog {
             payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
         let dirty_bytes =
             self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
-        // Recovery accepts lost sectors only in the last `LONGEST_BATCH_BYTES` of a log. With more
+        // Recovery accepts lost sectors only in the last `MAX_BATCH_BYTES` of a log. With more
         // than that in flight, a power cut could leave something that looks like damage.
-        if dirty_bytes > 0 && dirty_bytes + bytes as u64 > LONGEST_BATCH_BYTES as u64 {
+        if dirty_bytes > 0 && dirty_bytes + bytes as u64 > MAX_BATCH_BYTES as u64 {
             self.sync()?;
         }
         let mut last = self.last;
@@ -658,7 +658,7 @@ fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
 }
 
 /// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
-/// [`LONGEST_BATCH_BYTES`].
+/// [`MAX_BATCH_BYTES`].
 struct Pieces<'a> {
     file: &'a dyn DiskFile,
     /// The bytes that are not written yet.
@@ -686,7 +686,7 @@ impl Pieces<'_> {
     }
 
     fn exceeds_window(&self, buffered: usize) -> bool {
-        self.at + buffered as u64 - self.window_start > LONGEST_BATCH_BYTES as u64
+        self.at + buffered as u64 - self.window_start > MAX_BATCH_BYTES as u64
     }
 
     /// A single record may be longer than the window.

@@ -22,11 +22,11 @@ use std::io;
 /// Type, version and length.
 const HEADER_BYTES: usize = 5;
 /// The most data in one record.
-const LONGEST_DATA: usize = 16_384;
+const MAX_DATA: usize = 16_384;
 /// The longest record behind its header: TLS 1.2 allows more than 1.3.
-const LONGEST_BODY: usize = LONGEST_DATA + 2048;
+const MAX_BODY: usize = MAX_DATA + 2048;
 /// Records without data in a row, which cost us time and the peer nothing. OpenSSL allows as many.
-const MOST_EMPTY: u32 = 32;
+const MAX_EMPTY: u32 = 32;
 /// Data after which a key is replaced, as in Java. AES-GCM is weak beyond three times as much.
 const KEY_LIFE_BYTES: u64 = 1 << 37;
 
@@ -171,7 +171,7 @@ impl Records {
             return Ok(Content::Data { offset, length: message.payload.len() });
         }
         self.empty_records += 1;
-        if self.empty_records > MOST_EMPTY {
+        if self.empty_records > MAX_EMPTY {
             return Err(PeerMisbehaved::TooManyEmptyFragments.into());
         }
         match (message.typ, message.payload) {
@@ -264,7 +264,7 @@ impl Protection for Records {
         let (mut at, mut data) = (0, 0);
         while let Some(header) = bytes[at..].first_chunk::<HEADER_BYTES>() {
             let length = usize::from(u16::from_be_bytes([header[3], header[4]]));
-            if length > LONGEST_BODY {
+            if length > MAX_BODY {
                 return Err(broken(InvalidMessage::MessageTooLarge.into()));
             }
             let end = at + HEADER_BYTES + length;
@@ -299,7 +299,7 @@ impl Protection for Records {
                 // Room for all records, which are small, at once.
                 records.reserve(data.len() + rest.len() + rest.len() / 4);
             }
-            data.chunks(LONGEST_DATA)
+            data.chunks(MAX_DATA)
                 .try_for_each(|data| self.seal_record(ContentType::ApplicationData, data, records))
                 .map_err(broken)?;
         }
@@ -407,7 +407,7 @@ mod tests {
     fn data_go_both_ways_in_each_version() {
         for protocol in ["TLSv1.3", "TLSv1.2"] {
             let (mut server, mut client) = pair(protocol);
-            for length in [1, 100, LONGEST_DATA, LONGEST_DATA + 1, 100_000] {
+            for length in [1, 100, MAX_DATA, MAX_DATA + 1, 100_000] {
                 let data: Vec<u8> = (0..length).map(|index| index as u8).collect();
                 say(&mut client, &mut server, &data);
                 say(&mut server, &mut client, &data);
@@ -437,7 +437,7 @@ mod tests {
         let (server, mut client) = pair("TLSv1.3");
         let mut server = server.by_frames();
         let frame = |length: usize| [&(length as u32).to_be_bytes()[..], &vec![7; length]].concat();
-        let frames = [0, 1, 100, LONGEST_DATA, 3].map(frame).concat();
+        let frames = [0, 1, 100, MAX_DATA, 3].map(frame).concat();
         // Wherever the caller cuts them.
         for cut in [frames.len(), 1000, 7, 3, 1] {
             let (mut sealed, mut ends) = (Vec::new(), Vec::new());
@@ -456,7 +456,7 @@ mod tests {
             }
             assert!(data == frames, "{cut}");
             assert!(
-                [4, 9, 113, 117 + LONGEST_DATA, frames.len()].iter().all(|end| ends.contains(end)),
+                [4, 9, 113, 117 + MAX_DATA, frames.len()].iter().all(|end| ends.contains(end)),
                 "{cut}: {ends:?}"
             );
             assert!(cut < frames.len() || ends.len() == 6, "{ends:?}");
@@ -503,7 +503,7 @@ mod tests {
         server.open(&mut records).unwrap_err();
         let (mut server, mut client) = pair("TLSv1.3");
         let mut records = Vec::new();
-        for _ in 0..=MOST_EMPTY {
+        for _ in 0..=MAX_EMPTY {
             client.seal_record(ContentType::ApplicationData, b"", &mut records).unwrap();
         }
         server.open(&mut records).unwrap_err();

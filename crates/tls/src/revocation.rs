@@ -20,7 +20,7 @@ const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 
 const NO_LIST: &str = "the file contains no CRL, or a corrupt one; provide one CRL in DER format, \
                        or any number in PEM format (openssl ca -gencrl)";
-const UNKNOWN_MEANING: &str =
+const UNSUPPORTED_CRITICAL_EXTENSION: &str =
     "a CRL has an unsupported critical extension, as delta CRLs do; use a complete CRL";
 const OTHER_SIGNER: &str = "a CRL is not signed by the trusted CA that it names as its issuer; \
                             download the CRL again, or add its issuer to the trust store";
@@ -99,7 +99,7 @@ impl Revocations {
         let mut lists = Vec::new();
         for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_LIST))? {
             if content.has_unknown_meaning() {
-                return Err(unusable(UNKNOWN_MEANING));
+                return Err(unusable(UNSUPPORTED_CRITICAL_EXTENSION));
             }
             let list = List { content, signer: OnceLock::new() };
             // The list of an intermediate authority is checked when a peer sends its certificate.

@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// Java refuses shorter RSA keys.
-const LEAST_BITS: u32 = 1024;
+const MIN_BITS: u32 = 1024;
 
 /// What is offered and accepted, in the order in which our own key prefers it.
 const SCHEMES: [(Scheme, KeyKind, Method); 13] = [
@@ -38,7 +38,7 @@ pub(crate) fn offered() -> Vec<Scheme> {
 /// Whether a certificate of a chain may have this key.
 pub(crate) fn is_supported(key: &PublicKey) -> bool {
     match key.kind() {
-        KeyKind::Rsa | KeyKind::RsaPss => key.bits() >= LEAST_BITS,
+        KeyKind::Rsa | KeyKind::RsaPss => key.bits() >= MIN_BITS,
         KeyKind::P256 | KeyKind::P384 | KeyKind::P521 | KeyKind::Ed25519 => true,
         KeyKind::Other => false,
     }

@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 /// An incomplete record and the parts of a handshake message before it are shorter than this,
 /// however they are cut.
-const LONGEST_WAITING: usize = 96 * 1024;
+const MAX_WAITING: usize = 96 * 1024;
 
 /// The longest beginning of a client's first message that is kept for a [`SecondTry`].
-const LONGEST_HELLO: usize = 32 * 1024;
+const MAX_HELLO: usize = 32 * 1024;
 
 /// What a port takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -370,7 +370,7 @@ impl Session {
             self.waiting = Vec::new();
             result = self.decrypt(&mut second.received.clone(), plain, unsent);
         }
-        let is_needed = unsent.len() == before && second.received.len() <= LONGEST_HELLO;
+        let is_needed = unsent.len() == before && second.received.len() <= MAX_HELLO;
         self.second_try = is_needed.then_some(second);
         result
     }
@@ -404,7 +404,7 @@ impl Session {
         }
         .map_err(SessionError::Protocol)?;
         let rest = &input[used..];
-        if rest.len() > LONGEST_WAITING {
+        if rest.len() > MAX_WAITING {
             return Err(SessionError::TooLong);
         }
         self.waiting = rest.to_vec();

@@ -18,16 +18,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Where systems keep the certificates of public CAs, as PEM.
-const SYSTEM_AUTHORITIES: [&str; 3] =
+const SYSTEM_CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// The longest chain that a peer may send. Java allows 10.
-const MOST_CERTIFICATES: usize = 16;
+const MAX_CERTIFICATES: usize = 16;
 /// Bounds the search for a path, in which each issuer that is tried is a step. Certificates that
 /// all have one name can be put in very many orders.
-const MOST_STEPS: usize = 64;
+const MAX_STEPS: usize = 64;
 /// A larger trust store is taken for a bundle of public CAs, of which some have always ended. Only
 /// its certificates that are in use have their dates reported.
-const MOST_CHOSEN: usize = 20;
+const MAX_CHOSEN: usize = 20;
 
 /// A certificate in both of its decoded forms.
 pub(crate) struct Decoded {
@@ -72,7 +72,7 @@ impl Anchors {
             if side == Side::Server {
                 return Ok(None);
             }
-            let file = SYSTEM_AUTHORITIES.iter().find_map(|path| std::fs::read(path).ok());
+            let file = SYSTEM_CA_BUNDLES.iter().find_map(|path| std::fs::read(path).ok());
             let found = oxkeeper_keystore::read(&file.unwrap_or_default(), "", None);
             for certificate in found.unwrap_or_default().trusted {
                 anchors.add(&certificate);
@@ -130,8 +130,8 @@ impl Trust {
         now: i64,
         (purpose, suits): Purpose,
     ) -> Result<Decoded, Error> {
-        if others.len() >= MOST_CERTIFICATES {
-            return Err(Refusal::TooManyCertificates(MOST_CERTIFICATES).into());
+        if others.len() >= MAX_CERTIFICATES {
+            return Err(Refusal::TooManyCertificates(MAX_CERTIFICATES).into());
         }
         let leaf = Decoded::of_peer(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
@@ -163,7 +163,7 @@ impl Trust {
     /// The dates of the trusted certificates and of the lists. `own` are our own chains.
     pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<Lifetime> {
         let matters = |anchor: &&Anchor| {
-            self.anchors.all.len() <= MOST_CHOSEN
+            self.anchors.all.len() <= MAX_CHOSEN
                 || anchor.is_used.load(Ordering::Relaxed)
                 || own.iter().flatten().any(|own| own.is_issued_by(&anchor.certificate.fields))
         };
@@ -223,7 +223,7 @@ impl<'a> Search<'a> {
 
     fn take_step(&mut self) -> bool {
         self.steps += 1;
-        self.steps <= MOST_STEPS
+        self.steps <= MAX_STEPS
     }
 
     /// Keeps the first reason, unless it only says that a namesake of the issuer was tried.

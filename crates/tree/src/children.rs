@@ -6,7 +6,7 @@
 //!
 //! ZooKeeper lists children in the order of a Java `HashSet`: a table of 2^n buckets that doubles
 //! when it is three quarters full and never shrinks, listed by bucket, and within a bucket by age.
-//! Up to [`MOST_SORTED`] names are sorted into that order when they are listed. To sort more would
+//! Up to [`MAX_SORTED`] names are sorted into that order when they are listed. To sort more would
 //! cost more than to send them.
 //!
 //! A list of several chunks is encoded once for all replies that wait to be sent at the same time.
@@ -25,7 +25,7 @@ const CHUNK_BITS: u32 = 13;
 const CHUNK_BYTES: usize = 1 << CHUNK_BITS;
 /// Number of chunks that positions can express. Further names, behind 2 GiB of others, have an
 /// allocation each.
-const MOST_CHUNKS: usize = if cfg!(test) { 4 } else { 1 << (31 - CHUNK_BITS) };
+const MAX_CHUNKS: usize = if cfg!(test) { 4 } else { 1 << (31 - CHUNK_BITS) };
 /// Bit of the position of such a name.
 const IS_SINGLE: u32 = 1 << 31;
 /// Bit of the length of a removed name.
@@ -35,11 +35,11 @@ const IS_REMOVED: u32 = 1 << 31;
 const SINGLES_IN_PART: usize = 256;
 
 /// Number of names up to which a list is sorted.
-const MOST_SORTED: usize = 1024;
+const MAX_SORTED: usize = 1024;
 /// Number of names up to which a small array for the keys is enough.
 const FEW: usize = 32;
 /// Size of Java's table at the beginning, as a power of two.
-const LEAST_BITS: u8 = 3;
+const MIN_BITS: u8 = 3;
 
 /// The names of a node's children.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub(crate) struct ChildNames {
 
 impl Default for ChildNames {
     fn default() -> Self {
-        Self { count: 0, bits: LEAST_BITS, has_wide: false, names: Names::One(Chunk::default()) }
+        Self { count: 0, bits: MIN_BITS, has_wide: false, names: Names::One(Chunk::default()) }
     }
 }
 
@@ -74,7 +74,7 @@ struct Many {
     open: u32,
     /// Chunks with room, which are filled again.
     spare: Vec<u32>,
-    /// Names behind [`MOST_CHUNKS`]; empty if removed.
+    /// Names behind [`MAX_CHUNKS`]; empty if removed.
     singles: Vec<Box<[u8]>>,
     free_singles: Vec<u32>,
     /// The list as replies contain it, until the last of them is sent or the names change.
@@ -254,7 +254,7 @@ impl ChildNames {
             Names::Many(many) => {
                 let at = many.insert(name);
                 let order = many.order.get_mut();
-                if doubles || order.len() == MOST_SORTED {
+                if doubles || order.len() == MAX_SORTED {
                     *order = Vec::new();
                 } else if !order.is_empty() {
                     let key = sort_key(name, at, self.bits);
@@ -352,7 +352,7 @@ impl ChildNames {
         out.int(self.count as i32);
         let (start, count) = (out.len(), self.count as usize);
         match (count, &self.names) {
-            (2..=MOST_SORTED, Names::Many(many)) => {
+            (2..=MAX_SORTED, Names::Many(many)) => {
                 let mut order = many.order.lock();
                 if order.is_empty() {
                     order.resize(count, 0);
@@ -360,7 +360,7 @@ impl ChildNames {
                 }
                 self.write_in_order(&order, out);
             }
-            (2..=MOST_SORTED, Names::One(_)) => {
+            (2..=MAX_SORTED, Names::One(_)) => {
                 let (mut few, mut more) = ([0; FEW], Vec::new());
                 let order = few.get_mut(..count).unwrap_or_else(|| {
                     more.resize(count, 0);
@@ -518,7 +518,7 @@ impl Many {
                     self.chunks[spare as usize].is_spare = false;
                     self.open = spare;
                 }
-                None if self.chunks.len() < MOST_CHUNKS => {
+                None if self.chunks.len() < MAX_CHUNKS => {
                     self.open = self.chunks.len() as u32;
                     self.chunks.push(Chunk {
                         bytes: Vec::with_capacity(CHUNK_BYTES / 8),
@@ -769,7 +769,7 @@ mod tests {
             }
             part += 1;
         }
-        assert!(part > MOST_CHUNKS + 5, "{part} parts");
+        assert!(part > MAX_CHUNKS + 5, "{part} parts");
         found.sort_unstable();
         assert!(
             found.iter().eq(places.keys().filter(|name| name.starts_with("stays"))),

@@ -26,7 +26,7 @@ const PAGE_BYTES: usize = UNIT << PAGE_BITS;
 /// Number of pages from which a tree that is loaded takes its memory in blocks.
 const MANY_PAGES: usize = 128;
 /// Longer contents have an allocation of their own.
-const LONGEST_CELL: usize = 4096;
+const MAX_CELL: usize = 4096;
 /// Number of the sizes of cells.
 const SIZES: usize = 64;
 
@@ -138,7 +138,7 @@ impl<'a> Content<'a> {
     #[inline]
     pub fn owner(&self) -> u32 {
         if self.flags & IS_OWNED == 0 {
-            return owners::NOBODY;
+            return owners::NO_OWNER;
         }
         u32::from_le_bytes(*self.fields.last_chunk().expect("the flag says so"))
     }
@@ -249,7 +249,7 @@ impl Contents {
         let flags = flag(new.data.is_none(), IS_NULL)
             | flag(data.len() > usize::from(u8::MAX), IS_LONG)
             | flag(new.changed.is_some(), IS_CHANGED)
-            | flag(new.owner != owners::NOBODY, IS_OWNED);
+            | flag(new.owner != owners::NO_OWNER, IS_OWNED);
         let head = if flags & IS_LONG == 0 { 2 } else { 5 };
         let length = head + FIELDS_BYTES[usize::from(flags >> 2 & 3)] + data.len();
         if length == 2 {
@@ -287,7 +287,7 @@ impl Contents {
     /// Replaces the owner in a content that has one.
     pub fn set_owner(&mut self, at: u32, owner: u32) {
         let cell = self.get_mut(at);
-        assert!(cell[0] & IS_OWNED != 0 && owner != owners::NOBODY, "the fields stay the same");
+        assert!(cell[0] & IS_OWNED != 0 && owner != owners::NO_OWNER, "the fields stay the same");
         let head = if cell[0] & IS_LONG == 0 { 2 } else { 5 };
         let end = head + FIELDS_BYTES[usize::from(cell[0] >> 2 & 3)];
         cell[end - OWNER_BYTES..end].copy_from_slice(&owner.to_le_bytes());
@@ -332,7 +332,7 @@ impl Contents {
             let allocation = self.allocated.get(at - ALLOCATED).as_ref().expect("it is in use");
             allocation.bytes().len() == length && !allocation.is_shared()
         } else {
-            length <= LONGEST_CELL && usize::from(self.pages[place(at).0].size) == size_for(length)
+            length <= MAX_CELL && usize::from(self.pages[place(at).0].size) == size_for(length)
         }
     }
 
@@ -347,7 +347,7 @@ impl Contents {
     }
 
     fn allocate(&mut self, length: usize) -> u32 {
-        if length <= LONGEST_CELL
+        if length <= MAX_CELL
             && let Some(at) = self.allocate_cell(size_for(length))
         {
             return at;
@@ -437,7 +437,7 @@ mod tests {
 
     #[test]
     fn sizes_are_the_smallest_that_have_room() {
-        for length in 1..=LONGEST_CELL {
+        for length in 1..=MAX_CELL {
             let size = size_for(length);
             assert!(
                 size < SIZES && size_bytes(size) >= length && size_bytes(size).is_multiple_of(UNIT),
@@ -486,7 +486,7 @@ mod tests {
                 _ => {
                     let at = contents.put(NOWHERE, &new);
                     let mut expected = expected;
-                    if owner != owners::NOBODY {
+                    if owner != owners::NO_OWNER {
                         expected.owner = !owner;
                         contents.set_owner(at, !owner);
                     }

@@ -13,10 +13,10 @@ use std::sync::{Mutex, OnceLock};
 const BUCKETS: usize = 64;
 const PLACES: usize = 10;
 /// Number of ids from which a segment is split. Most ids are then in their own bucket.
-const MOST_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
+const MAX_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
 /// The most ids that the segments of a new table have on average. Few of them then get more than
-/// [`MOST_LIVE`].
-const MOST_USUAL: usize = 500;
+/// [`MAX_LIVE`].
+const MAX_INITIAL_LOAD: usize = 500;
 
 /// Tag of an empty place.
 const EMPTY: u16 = 0;
@@ -216,7 +216,7 @@ impl IdTable {
     #[inline]
     fn segment_with_room(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> usize {
         let mut number = self.segment_number(hash);
-        while self.segments[number].live >= MOST_LIVE {
+        while self.segments[number].live >= MAX_LIVE {
             self.split(number, hash, &hash_of);
             number = self.segment_number(hash);
         }
@@ -318,7 +318,7 @@ impl IdTable {
         {
             let other = self.directory[((prefix ^ 1) as usize) << (self.depth - depth)] as usize;
             if self.segments[other].depth != depth
-                || live + self.segments[other].live > MOST_LIVE / 2
+                || live + self.segments[other].live > MAX_LIVE / 2
             {
                 return;
             }
@@ -396,8 +396,9 @@ impl TableBuilder {
         hash_of: impl Fn(u32) -> u64,
         run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
     ) -> Result<IdTable, u32> {
-        let depth =
-            (0..32).find(|depth| self.count >> depth <= MOST_USUAL).expect("ids have 32 bits");
+        let depth = (0..32)
+            .find(|depth| self.count >> depth <= MAX_INITIAL_LOAD)
+            .expect("ids have 32 bits");
         let parts = if u32::from(depth) < GROUP_BITS { 1 } else { self.groups.len() };
         let groups_in_part = self.groups.len() / parts;
         let built: Vec<OnceLock<Result<Part, u32>>> = (0..parts).map(|_| OnceLock::new()).collect();
@@ -459,7 +460,7 @@ impl Part {
             // Two shifts, since a single one by 64 (at depth 0) would overflow. A part has the
             // segments of its groups, in order.
             let segment = &mut part.segments[((hash >> 1) >> (63 - depth)) as usize % segments];
-            if segment.live == MOST_LIVE {
+            if segment.live == MAX_LIVE {
                 part.late.push(entry);
                 continue;
             }

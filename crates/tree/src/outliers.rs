@@ -16,7 +16,7 @@ pub(crate) const LIST_FRAME_BYTES: usize = 16 + 4 + 68;
 /// 90 % of the range of a counter.
 const HIGH_COUNT: u32 = (1 << 31) / 10 * 9;
 /// Bound on the noted nodes of each measure.
-const MOST_NOTED: usize = 1024;
+const MAX_NOTED: usize = 1024;
 
 /// A quantity of a node that has a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,16 +83,16 @@ impl Tree {
     #[cold]
     fn add_outlier(&mut self, measure: Measure, slot: u32) {
         let mut noted = std::mem::take(&mut self.outliers[measure as usize]);
-        if noted.slots.len() >= MOST_NOTED {
+        if noted.slots.len() >= MAX_NOTED {
             // A clean-up that finds nothing is repeated only after as many notes as it has cost.
             // While a snapshot is loaded, no data can be read yet, and nothing is outdated.
             if noted.refused == 0 && !self.is_loading {
                 noted.slots.retain(|slot| self.outlier(measure, *slot).is_some());
                 noted.last = None;
             }
-            noted.refused = (noted.refused + 1) % MOST_NOTED;
+            noted.refused = (noted.refused + 1) % MAX_NOTED;
         }
-        if noted.slots.len() < MOST_NOTED {
+        if noted.slots.len() < MAX_NOTED {
             noted.slots.insert(slot);
             (noted.last, noted.refused) = (Some(slot), 0);
         }

@@ -63,13 +63,13 @@ impl OwnerKind {
 }
 
 /// Number of the owner that stands for none.
-pub(crate) const NOBODY: u32 = 0;
+pub(crate) const NO_OWNER: u32 = 0;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub raw: i64,
     pub kind: OwnerKind,
-    /// Slots of its nodes. Empty for [`NOBODY`].
+    /// Slots of its nodes. Empty for [`NO_OWNER`].
     pub nodes: IdSet,
     /// Length of their paths.
     pub path_bytes: usize,
@@ -117,7 +117,7 @@ impl Owners {
     /// Adds a node to its owner, and returns the owner's number.
     pub fn add(&mut self, raw: i64, kind: OwnerKind, node: u32, path_bytes: usize) -> u32 {
         if raw == 0 {
-            return NOBODY;
+            return NO_OWNER;
         }
         let owner = *self.by_raw.entry(raw).or_insert_with(|| {
             let new = Owner { raw, kind, nodes: IdSet::default(), path_bytes: 0 };
@@ -142,7 +142,7 @@ impl Owners {
 
     /// Removes a node from its owner.
     pub fn remove(&mut self, owner: u32, node: u32, path_bytes: usize) {
-        if owner == NOBODY {
+        if owner == NO_OWNER {
             return;
         }
         let Owner { raw, kind, nodes, path_bytes: all_bytes } = &mut self.slots[owner as usize];

@@ -28,7 +28,7 @@ use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
 use crate::near;
 use crate::outliers::{self, Measure};
-use crate::owners::{NOBODY, OwnerKind};
+use crate::owners::{NO_OWNER, OwnerKind};
 use crate::slots::NONE;
 use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
 use oxkeeper_proto::collections::HashMap;
@@ -304,7 +304,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
         } = stat;
         let content = self.contents.put(
             NOWHERE,
-            &NewContent::of(node.data, &stat, if owner == 0 { NOBODY } else { UNNUMBERED }),
+            &NewContent::of(node.data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
         );
         if data_length as usize >= self.options.large_data_bytes {
             piece.outliers.push((Measure::Data, self.nodes));

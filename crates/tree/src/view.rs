@@ -109,7 +109,7 @@ pub struct View {
 /// Size of the cache of paths.
 const PATHS: usize = 64;
 /// A chunk skips as many vacant slots as it may have bytes, and at least this many.
-const LEAST_VACANT: usize = 4096;
+const MIN_VACANT: usize = 4096;
 
 impl View {
     /// Returns the zxid of the state.
@@ -169,7 +169,7 @@ impl View {
     ) -> bool {
         let mut slot = active.slot.load(Ordering::Relaxed);
         // Vacant slots add no bytes, and there may be millions in a row after a mass deletion.
-        let mut vacant_left = end.saturating_sub(out.len()).max(LEAST_VACANT);
+        let mut vacant_left = end.saturating_sub(out.len()).max(MIN_VACANT);
         while slot < active.slots_end && out.len() < end && vacant_left > 0 {
             match active.before.get(slot) {
                 Some(bytes) => out.extend_from_slice(bytes),

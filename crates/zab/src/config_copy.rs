@@ -15,7 +15,7 @@ use std::num::ParseIntError;
 use std::str::FromStr;
 
 /// The maximum number of superseded configurations to remember.
-const MOST_SUPERSEDED: usize = 64;
+const MAX_SUPERSEDED: usize = 64;
 const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. \
                     It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
@@ -166,7 +166,7 @@ impl ConfigCopy {
     fn supersede(&mut self, files: u64) {
         self.superseded.retain(|sum| *sum != files);
         self.superseded.push(files);
-        let surplus = self.superseded.len().saturating_sub(MOST_SUPERSEDED);
+        let surplus = self.superseded.len().saturating_sub(MAX_SUPERSEDED);
         self.superseded.drain(..surplus);
     }
 
@@ -325,7 +325,7 @@ mod tests {
             }
         }
         assert_eq!(begin(1, first, None, &copy), (499, None, true));
-        assert_eq!(copy.superseded.len(), MOST_SUPERSEDED);
+        assert_eq!(copy.superseded.len(), MAX_SUPERSEDED);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
 
 /// Limits the remembered senders, since anyone can connect to the election port.
-const MOST_HEARD: usize = 256;
+const MAX_HEARD: usize = 256;
 
 /// The votes of servers that lead or follow.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Established {
             self.heard.remove(&from);
             return;
         };
-        if self.heard.len() >= MOST_HEARD && !self.heard.contains_key(&from) {
+        if self.heard.len() >= MAX_HEARD && !self.heard.contains_key(&from) {
             return;
         }
         let leader = notification.leader;

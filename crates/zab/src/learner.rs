@@ -18,7 +18,7 @@ use log::warn;
 use oxkeeper_proto::{Zxid, mutant};
 use std::ops::{Deref, DerefMut};
 
-const NUMBER_IS_TAKEN: &str = "another live server with the same id is connected. If two servers \
+const DUPLICATE_ID: &str = "another live server with the same id is connected. If two servers \
      share the id, correct the myid file of one of them";
 
 /// How far the handshake with a learner is.
@@ -393,7 +393,7 @@ impl Learners {
                 && l.stage == Stage::Serving
                 && now_ms < l.heard_ms + shared.options.tick_ms
         };
-        if self.list.iter().any(answers) { Err(NUMBER_IS_TAKEN) } else { Ok(sid) }
+        if self.list.iter().any(answers) { Err(DUPLICATE_ID) } else { Ok(sid) }
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.

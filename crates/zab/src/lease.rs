@@ -12,7 +12,7 @@
 //! - After T the session may expire.
 //!
 //! Even on a healthy server the base is up to two round trips and two heartbeats old, which can
-//! exceed a third of a short timeout. The first deadline is therefore at least [`LEAST_ANSWER_MS`],
+//! exceed a third of a short timeout. The first deadline is therefore at least [`MIN_ANSWER_MS`],
 //! and the other two shift by the same amount. That minimum is a constant, so that servers need not
 //! negotiate it.
 
@@ -24,11 +24,11 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 pub const UNLIMITED: u64 = u64::MAX;
 /// The minimum time after the base during which clients are answered. It allows for round trips of
 /// 400 ms.
-pub const LEAST_ANSWER_MS: u64 = 1200;
+pub const MIN_ANSWER_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
 pub fn answer_ms(timeout_ms: u64) -> u64 {
-    (timeout_ms / 3).max(LEAST_ANSWER_MS)
+    (timeout_ms / 3).max(MIN_ANSWER_MS)
 }
 
 /// Returns how long after the base its connection is closed, milliseconds.

@@ -3,7 +3,7 @@
 //! Anyone can connect to this port, so the decoders never panic and limit what they allocate.
 
 use crate::config::{Config, ConfigError, HostPort};
-use crate::packet::OURS;
+use crate::packet::EXTENSION_MAGIC;
 use crate::quorum::Sid;
 use crate::vote::PeerState;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -126,7 +126,7 @@ impl Doubt {
             i32::from_be_bytes(notification.get(HEAD_BYTES - 4..HEAD_BYTES)?.try_into().ok()?);
         let config_end = HEAD_BYTES.checked_add(usize::try_from(config_length).ok()?)?;
         let (is_question, epoch) =
-            notification.get(config_end..)?.strip_prefix(OURS)?.split_first()?;
+            notification.get(config_end..)?.strip_prefix(EXTENSION_MAGIC)?.split_first()?;
         Some(Self {
             epoch: i64::from_be_bytes(epoch.get(..8)?.try_into().ok()?),
             is_question: *is_question != 0,
@@ -136,7 +136,13 @@ impl Doubt {
     /// Returns the notification with this doubt appended.
     pub fn append_to(self, notification: &[u8]) -> Bytes {
         Bytes::from(
-            [notification, OURS, &[u8::from(self.is_question)], &self.epoch.to_be_bytes()].concat(),
+            [
+                notification,
+                EXTENSION_MAGIC,
+                &[u8::from(self.is_question)],
+                &self.epoch.to_be_bytes(),
+            ]
+            .concat(),
         )
     }
 }

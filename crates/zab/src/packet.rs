@@ -229,7 +229,7 @@ pub struct LearnerInfo {
 }
 
 /// Marks what Oxkeeper servers add after the bytes that Java reads.
-pub(crate) const OURS: &[u8] = b"oxkeeper";
+pub(crate) const EXTENSION_MAGIC: &[u8] = b"oxkeeper";
 
 /// What an Oxkeeper learner says about its history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -277,7 +277,7 @@ pub struct LeaderInfo {
 impl LeaderInfo {
     /// Reads the data of LEADERINFO; `None` from a leader that adds nothing.
     pub fn decode(data: Option<&[u8]>) -> Option<Self> {
-        let added = data?.get(4..)?.strip_prefix(OURS)?;
+        let added = data?.get(4..)?.strip_prefix(EXTENSION_MAGIC)?;
         let [was_member, is_established, answer, rest @ ..] = added else { return None };
         let answer = match answer {
             1 => Answer::Holds,
@@ -296,7 +296,10 @@ impl LeaderInfo {
     pub fn encode(&self) -> Bytes {
         let flags = [u8::from(self.was_member), u8::from(self.is_established), self.answer as u8];
         let keeper = Some(self.keeper_features.0).filter(|features| *features != 0);
-        Bytes::from([&PROTOCOL_VERSION.to_be_bytes()[..], OURS, &flags, keeper.as_slice()].concat())
+        Bytes::from(
+            [&PROTOCOL_VERSION.to_be_bytes()[..], EXTENSION_MAGIC, &flags, keeper.as_slice()]
+                .concat(),
+        )
     }
 }
 
@@ -428,7 +431,7 @@ impl LearnerInfo {
         };
         let version =
             data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
-        let added = data.get(20..).and_then(|rest| rest.strip_prefix(OURS));
+        let added = data.get(20..).and_then(|rest| rest.strip_prefix(EXTENSION_MAGIC));
         let flags = added.and_then(|added| added.get(Past::BYTES)).copied().unwrap_or(0);
         Self {
             sid: long(0),
@@ -448,7 +451,7 @@ impl LearnerInfo {
         out.int(self.protocol_version);
         out.long(self.config_version.unwrap_or_default());
         if self.is_ours {
-            out.extend_from_slice(OURS);
+            out.extend_from_slice(EXTENSION_MAGIC);
         }
         if let Some(past) = &self.past {
             past.encode(&mut out);

@@ -23,7 +23,7 @@ use crate::notification::{Doubt, Notification};
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, Reason, Shared};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
 use crate::silence::LeaderPauses;
 use crate::vote::PeerState;
 use bytes::Bytes;
@@ -578,7 +578,7 @@ impl Peer {
         if let Some(election) = &mut self.election {
             election.stop();
             if let State::Following(following) = &self.state
-                && reason == HANDED_OVER
+                && reason == LEADERSHIP_TRANSFERRED
             {
                 election.set_departed(following.leader(), following.epoch());
             }
@@ -613,7 +613,7 @@ impl Peer {
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
             let patience_ms = if is_successor {
-                hand_over::PATIENCE_MS
+                hand_over::SUCCESSOR_TIMEOUT_MS
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };

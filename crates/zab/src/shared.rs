@@ -29,7 +29,7 @@ pub(crate) const LEADER_SILENT: Reason = "a quorum gets no heartbeats from the l
 pub(crate) const LEADER_TIMED_OUT: Reason = "no packet from the leader within syncLimit";
 pub(crate) const NO_ANSWER: Reason = "the followers have left this leader";
 pub(crate) const NOT_FOLLOWED: Reason = "not enough followers are synchronised";
-pub(crate) const HANDED_OVER: Reason = "leadership transfer";
+pub(crate) const LEADERSHIP_TRANSFERRED: Reason = "leadership transfer";
 
 /// The shared state.
 pub(crate) struct Shared {

@@ -9,9 +9,9 @@ use oxkeeper_proto::mutant;
 /// The interval of heartbeats, and of the ticks that measure silence, milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 100;
 /// A gap of this length between two ticks means that this process was paused.
-const STANDSTILL_MS: u64 = 250;
+const PAUSE_THRESHOLD_MS: u64 = 250;
 /// The silence timeout is reset after this long without a leader pause, milliseconds.
-const CALM_MS: u64 = 60_000;
+const RESET_AFTER_MS: u64 = 60_000;
 /// How far the silence timeout exceeds an observed pause, milliseconds.
 const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
 /// A longer pause is tolerated only once it has recurred, milliseconds. Clients with the usual
@@ -29,7 +29,7 @@ pub(crate) struct Awake {
 impl Awake {
     /// Records a tick. Everything that arrived before it must have been handled.
     pub fn tick(&mut self, now_ms: u64) {
-        if self.ticked_ms.is_none_or(|ticked_ms| now_ms > ticked_ms + STANDSTILL_MS) {
+        if self.ticked_ms.is_none_or(|ticked_ms| now_ms > ticked_ms + PAUSE_THRESHOLD_MS) {
             self.since_ms = now_ms;
         }
         self.ticked_ms = Some(now_ms);
@@ -100,7 +100,10 @@ impl LeaderPauses {
         let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
         let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();
         if !self.is_raised(now_ms) {
-            *self = Self { calm_ms: starving_ms.map_or(CALM_MS, |ms| 2 * ms), ..Self::default() };
+            *self = Self {
+                calm_ms: starving_ms.map_or(RESET_AFTER_MS, |ms| 2 * ms),
+                ..Self::default()
+            };
         }
         self.observed_ms = Some(now_ms);
         let pause_ms = now_ms.saturating_sub(suspect.heard_ms);

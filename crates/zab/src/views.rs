@@ -3,7 +3,8 @@
 use crate::input::LinkId;
 use crate::quorum::Sid;
 use crate::shared::{
-    HANDED_OVER, LEADER_SILENT, LEADER_TIMED_OUT, LINK_BROKEN, NO_ANSWER, NOT_FOLLOWED, Reason,
+    LEADER_SILENT, LEADER_TIMED_OUT, LEADERSHIP_TRANSFERRED, LINK_BROKEN, NO_ANSWER, NOT_FOLLOWED,
+    Reason,
 };
 use oxkeeper_proto::Zxid;
 
@@ -46,7 +47,7 @@ impl ElectionCause {
         match reason {
             LINK_BROKEN => Self::LinkLost,
             LEADER_SILENT | LEADER_TIMED_OUT | NO_ANSWER | NOT_FOLLOWED => Self::Silence,
-            HANDED_OVER => Self::HandOver,
+            LEADERSHIP_TRANSFERRED => Self::HandOver,
             _ => Self::Other,
         }
     }

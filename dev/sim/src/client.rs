@@ -23,7 +23,7 @@ const SESSION_TIMEOUT_MS: u64 = 4000;
 const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
 /// The client port of server 0; the others follow.
 const FIRST_PORT: u16 = 4001;
-const MOST_UNANSWERED: usize = 24;
+const MAX_UNANSWERED: usize = 24;
 /// The first byte of data that go on with the number of their request.
 pub const MARK: u8 = b'#';
 /// The bytes of a frame's length.
@@ -275,7 +275,7 @@ impl Client {
         self.readable
             && !self.is_done
             && self.closing.is_none()
-            && self.unanswered.len() < MOST_UNANSWERED
+            && self.unanswered.len() < MAX_UNANSWERED
     }
 
     /// Returns whether a request has no answer yet.

@@ -3,7 +3,7 @@
 use crate::random::Random;
 
 /// The largest drift, in parts of a million, as crystals have it.
-const MOST_DRIFT: u64 = 200;
+const MAX_DRIFT: u64 = 200;
 const MILLION: i64 = 1_000_000;
 
 /// A monotonic clock.
@@ -18,7 +18,7 @@ impl Clock {
     pub fn draw(random: &mut Random) -> Self {
         Self {
             offset_ms: random.below(100_000) as i64,
-            drift: random.below(2 * MOST_DRIFT + 1) as i64 - MOST_DRIFT as i64,
+            drift: random.below(2 * MAX_DRIFT + 1) as i64 - MAX_DRIFT as i64,
         }
     }
 

@@ -70,8 +70,8 @@ use std::sync::{Arc, Mutex};
 
 const CLIENTS: usize = 6;
 /// The longest packet that is accepted.
-const LONGEST: usize = 4 << 20;
-const MOST_FAILED_STARTS: usize = 40;
+const MAX_PACKET_BYTES: usize = 4 << 20;
+const MAX_FAILED_STARTS: usize = 40;
 
 /// A run of the simulator.
 #[derive(Clone, Debug)]

@@ -91,7 +91,7 @@ impl Lifetimes {
     /// since the last call.
     pub fn note_lease(&mut self, now_ms: u64, base_ms: u64) -> bool {
         let before_ms = std::mem::replace(&mut self.lease_base_ms, base_ms);
-        now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::LEAST_ANSWER_MS
+        now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::MIN_ANSWER_MS
     }
 
     /// Notes that a session may live longer.

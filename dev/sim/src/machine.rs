@@ -190,7 +190,7 @@ pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
 pub fn draw_slices(seed: u64) -> Slices {
     let mut random = Random::new(seed ^ 0x0051_1ce5);
     if !random.one_in(4) {
-        return Slices::USUAL;
+        return Slices::DEFAULT;
     }
     let mut draw = |least, most| (least + random.below(most - least + 1)) as usize;
     Slices { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }

@@ -5,7 +5,7 @@
 use crate::cluster::Scenario;
 
 /// The most runs, which take a few seconds.
-const MOST_RUNS: usize = 400;
+const MAX_RUNS: usize = 400;
 
 /// A failure of a run.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub fn shrink(
     mut run: impl FnMut(&Scenario) -> Option<Failure>,
 ) -> (Scenario, Failure) {
     let (mut smallest, mut best) = (scenario, failure);
-    let mut left = MOST_RUNS;
+    let mut left = MAX_RUNS;
     let mut attempt = |scenario: Scenario, smallest: &mut Scenario, best: &mut Failure| {
         if left == 0 {
             return false;

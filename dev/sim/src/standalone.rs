@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 const CLIENTS: usize = 5;
 /// The number of starts in a row that may fail.
-const MOST_FAILED_STARTS: usize = 50;
+const MAX_FAILED_STARTS: usize = 50;
 
 /// The mean number of steps between two faults of each kind; 0 for never.
 #[derive(Clone, Copy, Debug, Default)]
@@ -241,7 +241,7 @@ impl Standalone {
     /// Starts the server, with several attempts if needed. Returns false if the directory looks
     /// damaged after a mere power cut, which ends the run.
     fn start(&mut self) -> bool {
-        for _ in 0..MOST_FAILED_STARTS {
+        for _ in 0..MAX_FAILED_STARTS {
             let disk: DiskRef = Arc::new(self.disk.clone());
             match Process::start(&disk, self.now, draw_slices(self.seed)) {
                 Ok((mut process, start)) => {

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const STEPS: usize = 4_000;
 /// A bug that hides for longer is as good as not found.
-const MOST_SEEDS: u64 = 3_000;
+const MAX_SEEDS: u64 = 3_000;
 /// Where the ranges begin; the first is CI's.
 const RANGES: [u64; 5] = [1, 100_000, 200_000, 300_000, 400_000];
 
@@ -28,7 +28,7 @@ const HINTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mutant_seeds.txt
 fn hint(bug: Mutant) -> Option<u64> {
     let (hints, name) = (std::fs::read_to_string(HINTS).expect(HINTS), format!("{bug:?} "));
     let seed = hints.lines().find_map(|line| line.strip_prefix(&name))?.parse().expect(HINTS);
-    (RANGES[0]..RANGES[0] + MOST_SEEDS).contains(&seed).then_some(seed)
+    (RANGES[0]..RANGES[0] + MAX_SEEDS).contains(&seed).then_some(seed)
 }
 
 fn is_all() -> bool {
@@ -71,7 +71,7 @@ fn world(bug: Mutant, seed: u64) -> Cluster {
 /// without the bug proves nothing, and ends the search.
 fn hunt(bug: Mutant, from: u64) -> Option<(u64, String)> {
     let hint = hint(bug).filter(|_| !is_all());
-    hint.into_iter().chain(from..from + MOST_SEEDS).find_map(|seed| {
+    hint.into_iter().chain(from..from + MAX_SEEDS).find_map(|seed| {
         let run = std::panic::catch_unwind(|| {
             mutant::select(Some(bug));
             world(bug, seed).run(STEPS)
@@ -121,7 +121,7 @@ fn each_bug_that_is_put_back_is_found() {
                             "{bug:?} | {row} | {seeds} | {}",
                             violation.lines().next().unwrap_or_default()
                         ),
-                        None => format!("{bug:?} | {row} | not in {MOST_SEEDS} seeds"),
+                        None => format!("{bug:?} | {row} | not in {MAX_SEEDS} seeds"),
                     };
                     let each: Vec<_> = found
                         .iter()

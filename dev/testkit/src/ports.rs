@@ -23,7 +23,7 @@ const FIRST: u16 = 24_000;
 const BLOCK: u16 = 40;
 
 /// Usual beginning of the range of outgoing connections.
-const USUAL_END: u16 = 32_768;
+const DEFAULT_END: u16 = 32_768;
 
 struct Ports {
     /// Blocks that this process owns, with their locked files.
@@ -133,7 +133,7 @@ fn end() -> u16 {
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let first = range.split_whitespace().next().and_then(|first| first.parse().ok());
     // Falls back to the usual value if there is no space below.
-    first.filter(|first| *first > FIRST + BLOCK).unwrap_or(USUAL_END)
+    first.filter(|first| *first > FIRST + BLOCK).unwrap_or(DEFAULT_END)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// After [`TIMEOUT`].
 #[track_caller]
 pub fn wait_until(what: impl Display, condition: impl FnMut() -> bool) {
-    Wait::USUAL.until(what, condition);
+    Wait::DEFAULT.until(what, condition);
 }
 
 /// Waits until `probe` finds a value, and returns it.
@@ -22,7 +22,7 @@ pub fn wait_until(what: impl Display, condition: impl FnMut() -> bool) {
 /// After [`TIMEOUT`].
 #[track_caller]
 pub fn wait_for<T>(what: impl Display, probe: impl FnMut() -> Option<T>) -> T {
-    Wait::USUAL.for_some(what, probe)
+    Wait::DEFAULT.for_some(what, probe)
 }
 
 /// As [`wait_for`], with a probe that says what it saw instead.
@@ -31,7 +31,7 @@ pub fn wait_for<T>(what: impl Display, probe: impl FnMut() -> Option<T>) -> T {
 /// After [`TIMEOUT`], with the last error.
 #[track_caller]
 pub fn wait_for_ok<T, E: Display>(what: impl Display, probe: impl FnMut() -> Result<T, E>) -> T {
-    Wait::USUAL.for_ok(what, probe)
+    Wait::DEFAULT.for_ok(what, probe)
 }
 
 /// A wait with its own time limit or interval.
@@ -43,7 +43,7 @@ pub struct Wait {
 
 impl Wait {
     /// The wait of the free functions.
-    pub const USUAL: Wait = Wait { timeout: TIMEOUT, interval: Duration::from_millis(10) };
+    pub const DEFAULT: Wait = Wait { timeout: TIMEOUT, interval: Duration::from_millis(10) };
 
     /// Sets the time limit. A limit below [`TIMEOUT`] asserts that the product is that fast.
     #[must_use]
@@ -123,7 +123,7 @@ mod tests {
     fn the_last_probe_begins_after_the_limit() {
         let limit = Duration::from_millis(20);
         let mut is_ready = false;
-        assert!(Wait::USUAL.within(limit).holds(|| {
+        assert!(Wait::DEFAULT.within(limit).holds(|| {
             std::thread::sleep(2 * limit);
             std::mem::replace(&mut is_ready, true)
         }));
@@ -132,6 +132,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "waiting for a leader: two followers")]
     fn a_timeout_names_the_condition_and_the_last_observation() {
-        Wait::USUAL.within(Duration::ZERO).for_ok("a leader", || Err::<(), _>("two followers"));
+        Wait::DEFAULT.within(Duration::ZERO).for_ok("a leader", || Err::<(), _>("two followers"));
     }
 }

@@ -138,7 +138,8 @@ pub(super) fn word(command: Command) -> Command {
 }
 
 pub(super) fn history(command: Command) -> Command {
-    const OF_LISTS: [&str; 6] = ["session", "since", "until", "data", "diff", "clients-from"];
+    const LISTING_OPTIONS: [&str; 6] =
+        ["session", "since", "until", "data", "diff", "clients-from"];
     command
         .arg(
             Arg::new("path")
@@ -174,23 +175,23 @@ pub(super) fn history(command: Command) -> Command {
         .arg(
             switch("export", "Export a past state of the subtree, for `oxkeeper cli import`")
                 .requires("path")
-                .conflicts_with_all(OF_LISTS),
+                .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
             moment("at", "WHEN", "With --export: the state at this zxid or time (default: latest)")
                 .requires("export")
-                .conflicts_with_all(OF_LISTS),
+                .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
             moment("before", "WHEN", "With --export: the state just before this zxid or time")
                 .requires("export")
                 .conflicts_with("at")
-                .conflicts_with_all(OF_LISTS),
+                .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(
             switch("ephemerals", "With --export: include ephemeral znodes, which import skips")
                 .requires("export")
-                .conflicts_with_all(OF_LISTS),
+                .conflicts_with_all(LISTING_OPTIONS),
         )
         .arg(option(
             "aside",

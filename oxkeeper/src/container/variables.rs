@@ -79,7 +79,7 @@ pub fn is_unread(name: &str) -> bool {
             || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
     let is_read = is_known(name)
-        || name.strip_suffix(super::OF_FILE).is_some_and(is_known)
+        || name.strip_suffix(super::FILE_SUFFIX).is_some_and(is_known)
         || name.starts_with(ANY_OPTION);
     let is_meant =
         name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";

@@ -2,7 +2,7 @@
 //! classes. None of them prevents startup. Classes that do, such as a custom `authProvider`, are
 //! rejected when the configuration is loaded.
 
-use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS};
+use oxkeeper_config::args::{PACKAGE_ENV_FILE, SCRIPT_ENV_FILES};
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::value::Kind;
 use oxkeeper_java_text::properties;
@@ -140,7 +140,7 @@ fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
 
 /// Returns the files that ZooKeeper's scripts and packages read for a server with this zoo.cfg.
 fn scripts_of(zoo_cfg: &Path) -> Vec<PathBuf> {
-    let names = FILES_OF_SCRIPTS.iter().chain([&FILE_OF_PACKAGES]);
+    let names = SCRIPT_ENV_FILES.iter().chain([&PACKAGE_ENV_FILE]);
     let mut files: Vec<PathBuf> = names.map(|name| zoo_cfg.with_file_name(name)).collect();
     if std::path::absolute(zoo_cfg).is_ok_and(|path| path.starts_with("/etc/zookeeper")) {
         files.push("/etc/default/zookeeper".into());

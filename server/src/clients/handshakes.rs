@@ -31,9 +31,9 @@ const EVENTS_PER_TURN: usize = 256;
 /// One read takes a whole message of a handshake, and leaves most of what follows to the reactor.
 const SCRATCH_BYTES: usize = 16 << 10;
 /// Default for `netty.server.outstandingHandshake.limit`.
-const MOST_HANDSHAKES: usize = 16_384;
+const MAX_HANDSHAKES: usize = 16_384;
 /// Per-thread limit on the memory for partially received handshake messages.
-const MOST_WAITING_BYTES: usize = 32 << 20;
+const MAX_WAITING_BYTES: usize = 32 << 20;
 /// Reads per event when draining a rejected client. One that sends more is left to time out.
 const DISCARDED_READS: usize = 16;
 /// Nice increment of the handshake threads.
@@ -81,7 +81,7 @@ impl Handshakes {
         for index in 1..=tasks.len() {
             let poll = Poll::new().map_err(Failure::of("epoll"))?;
             let wakeup = Wakeup::of_poll(poll.registry(), WAKE).map_err(Failure::of("epoll"))?;
-            let queue = Queue::new(MOST_HANDSHAKES, wakeup.clone());
+            let queue = Queue::new(MAX_HANDSHAKES, wakeup.clone());
             let thread = Handshaker::new(
                 services.clone(),
                 tasks.clone(),
@@ -99,7 +99,7 @@ impl Handshakes {
             queues.push(queue);
         }
         let most =
-            services.config.security.most_handshakes.map_or(MOST_HANDSHAKES, |most| most as usize);
+            services.config.security.most_handshakes.map_or(MAX_HANDSHAKES, |most| most as usize);
         Ok(Arc::new(Self {
             threads: queues,
             next: AtomicUsize::new(0),
@@ -325,7 +325,7 @@ impl Handshaker {
         let held = client.session.waiting_bytes();
         let reason = match progress {
             Ok(Progress::Waits)
-                if self.waiting_bytes + held <= MOST_WAITING_BYTES || held < SCRATCH_BYTES =>
+                if self.waiting_bytes + held <= MAX_WAITING_BYTES || held < SCRATCH_BYTES =>
             {
                 self.waiting_bytes += held;
                 self.clients[slot as usize] = Some(client);

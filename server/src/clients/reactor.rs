@@ -68,7 +68,7 @@ const SCRATCH_BYTES: usize = 256 << 10;
 const ACCEPTS_PER_TURN: usize = 256;
 const EVENTS_PER_TURN: usize = 1024;
 /// Limit on lingering connections, which no other limit counts.
-const MOST_LINGERING: usize = 256;
+const MAX_LINGERING: usize = 256;
 
 /// The client ports. Only the first reactor has any.
 #[derive(Default)]

@@ -14,10 +14,10 @@ use std::io;
 use std::net::SocketAddr;
 
 /// Connections that wait for their first bytes. A new one replaces the oldest.
-const MOST_WAITING: usize = 16;
-const LONGEST_WAIT_MS: u64 = 1000;
+const MAX_WAITING: usize = 16;
+const MAX_WAIT_MS: u64 = 1000;
 /// Interval for peeking at the waiting connections, which are not registered with a poll.
-const LOOK_INTERVAL_MS: u64 = 10;
+const POLL_INTERVAL_MS: u64 = 10;
 
 /// The result of one accept attempt.
 pub enum Arrival {
@@ -61,12 +61,12 @@ impl Reserve {
             if supply.admits_client() {
                 return Ok(Arrival::Connection(stream, peer));
             }
-            let new = Unknown { stream, peer, supply, until_ms: now_ms + LONGEST_WAIT_MS };
+            let new = Unknown { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
             if !takes_words || supply.is_exhausted() {
                 return Ok(new.refuse());
             }
             self.waiting.push_back(new);
-            if self.waiting.len() > supply.most_strangers(MOST_WAITING)
+            if self.waiting.len() > supply.most_strangers(MAX_WAITING)
                 && let Some(oldest) = self.waiting.pop_front()
             {
                 return Ok(oldest.refuse());
@@ -76,7 +76,7 @@ impl Reserve {
 
     /// Returns when [`Self::accept`] has to be called again, even without a new connection.
     pub fn next_look_ms(&self, now_ms: u64) -> Option<u64> {
-        (!self.waiting.is_empty()).then_some(now_ms + LOOK_INTERVAL_MS)
+        (!self.waiting.is_empty()).then_some(now_ms + POLL_INTERVAL_MS)
     }
 
     /// Removes the first waiting connection that has sent four bytes, closed or timed out.

@@ -12,7 +12,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
 /// Limit on tasks that wait for a reactor.
-const MOST_TASKS: usize = 1 << 16;
+const MAX_TASKS: usize = 1 << 16;
 
 /// A task that another thread gives to a reactor.
 pub enum ReactorTask {
@@ -68,7 +68,7 @@ impl Unfinished {
 pub type Tasks = Arc<[Arc<Queue<ReactorTask>>]>;
 
 pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
-    reactors.iter().map(|reactor| Queue::new(MOST_TASKS, reactor.wakeup.clone())).collect()
+    reactors.iter().map(|reactor| Queue::new(MAX_TASKS, reactor.wakeup.clone())).collect()
 }
 
 /// A four-letter command from a connection.

@@ -33,7 +33,7 @@ impl Witness for NoteTaker {
         let client = || {
             let proved = identities.iter().filter(|identity| &*identity.scheme != "ip");
             let names = proved.map(|id| format!("{}:{}", id.scheme, user_name(id)));
-            Client { address, identities: names.take(Client::MOST_IDENTITIES).collect() }
+            Client { address, identities: names.take(Client::MAX_IDENTITIES).collect() }
         };
         let fact = match what {
             Sighting::Connected => Fact::Connected(client()),

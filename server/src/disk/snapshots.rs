@@ -22,11 +22,11 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Sleep after each chunk, as a percentage of its duration, indexed by [`SnapshotState::urgency`].
 /// This leaves disk bandwidth for log fsyncs and CPU for the reactors. An overdue snapshot sleeps
 /// less, to bound the log that a restart must replay.
-const WRITING_REST_PERCENT: [u32; 3] = [200, 100, 25];
+const WRITE_THROTTLE_PERCENT: [u32; 3] = [200, 100, 25];
 /// The same for verifying the file. It is higher because disks favour reads over fsyncs.
-const READING_REST_PERCENT: [u32; 3] = [800, 400, 100];
+const READ_THROTTLE_PERCENT: [u32; 3] = [800, 400, 100];
 /// How long a request waits for a running snapshot to finish.
-const TURN_LIMIT: Duration = Duration::from_secs(600);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A written snapshot.
 pub type Taken = (Zxid, PathBuf);
@@ -125,7 +125,7 @@ impl SnapshotRequests {
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
         let begun = Instant::now();
         while self.state.is_running.swap(true, Ordering::SeqCst) {
-            if begun.elapsed() > TURN_LIMIT || services.is_stopping() {
+            if begun.elapsed() > QUEUE_TIMEOUT || services.is_stopping() {
                 return Err(io::Error::new(
                     io::ErrorKind::ResourceBusy,
                     "another snapshot is being written",
@@ -250,9 +250,9 @@ impl Snapshots {
             if is_last {
                 break;
             }
-            writer.set_pace(rest(WRITING_REST_PERCENT)?);
+            writer.set_pace(rest(WRITE_THROTTLE_PERCENT)?);
         }
-        let mut rest = || rest(READING_REST_PERCENT).map(drop);
+        let mut rest = || rest(READ_THROTTLE_PERCENT).map(drop);
         let file = writer.finish_resting(config.snapshot_end(zxid, digest), &mut rest)?;
         unpoisoned(store.lock()).note_verified(&file);
         Ok(file)

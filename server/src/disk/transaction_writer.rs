@@ -36,9 +36,9 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
 /// Retry interval while the disk is full.
-const TRIAL_INTERVAL: Duration = Duration::from_millis(250);
+const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Free space required before writes resume. With less, the disk would soon be full again.
-const LEAST_ROOM_BYTES: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
@@ -290,7 +290,7 @@ impl TransactionWriter {
                     );
                     self.tell_health(Space::None);
                     let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
-                    if self.wait_for_space(bytes as u64 + LEAST_ROOM_BYTES) == Space::None {
+                    if self.wait_for_space(bytes as u64 + MIN_FREE_BYTES) == Space::None {
                         return Appended::No;
                     }
                     self.tell_health(Space::Free);
@@ -305,7 +305,7 @@ impl TransactionWriter {
                     );
                     self.tell_health(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
-                    if self.wait_for_space(LEAST_ROOM_BYTES) == Space::Free {
+                    if self.wait_for_space(MIN_FREE_BYTES) == Space::Free {
                         self.dispatcher
                             .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
                         self.tell_health(Space::Free);
@@ -473,7 +473,7 @@ impl TransactionWriter {
     /// Blocks until `bytes` are free for the log, or the server stops.
     fn wait_for_space(&mut self, bytes: u64) -> Space {
         while !self.dispatcher.services.is_stopping() {
-            std::thread::sleep(TRIAL_INTERVAL);
+            std::thread::sleep(DISK_FULL_RETRY_INTERVAL);
             // Removed logs take space until they are closed. Without a quorum the periodic check
             // cannot replace them, because it would have to pause this thread.
             if self.roll_if_requested() && !self.dispatcher.services.status.get().is_serving() {

@@ -46,14 +46,14 @@ use std::sync::{
 use std::thread::Thread;
 
 /// Sets of reactors are stored as `u64` bit masks.
-pub const MOST_REACTORS: usize = 64;
+pub const MAX_REACTORS: usize = 64;
 /// Bytes from the leader that may wait for this learner's disk.
-const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
+const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
 /// would delay the next log fsync for longer than waking the reactors does.
 const MAX_DIRECT_REPLIES: u32 = 4;
 /// Work per acquisition of the core or tree lock, in znodes.
-const SLICE: usize = Slices::USUAL.slice;
+const SLICE: usize = Slices::DEFAULT.slice;
 
 pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 
@@ -616,7 +616,7 @@ impl Host for Dispatcher {
     /// Requests from learners need no such back-pressure: each client's outstanding requests are
     /// limited.
     fn is_log_behind(&self) -> bool {
-        self.unwritten_bytes.load(Ordering::Relaxed) > LONGEST_UNWRITTEN_BYTES
+        self.unwritten_bytes.load(Ordering::Relaxed) > MAX_UNWRITTEN_BYTES
     }
 
     fn move_client_port(&self, address: SocketAddr) {

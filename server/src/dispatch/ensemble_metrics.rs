@@ -112,8 +112,8 @@ impl CommitRound {
 }
 
 /// Limit on timed proposals, and the time for which their acknowledgements count.
-const MOST_TIMED: usize = 8;
-const LONGEST_MS: i64 = 60_000;
+const MAX_TIMED: usize = 8;
+const MAX_AGE_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
 /// `leader.ackLoggingFrequency`.
@@ -143,7 +143,7 @@ impl AckClock {
         }
         let Some(made_ms) = made_ms(payload) else { return };
         let mut timed = unpoisoned(self.timed.lock());
-        if timed.len() >= MOST_TIMED {
+        if timed.len() >= MAX_TIMED {
             timed.pop_front();
         }
         timed.push_back(Timed { zxid, made_ms, acknowledged: Vec::new() });
@@ -170,7 +170,7 @@ impl AckClock {
                 );
             }
         }
-        timed.retain(|one| now_ms - one.made_ms < LONGEST_MS);
+        timed.retain(|one| now_ms - one.made_ms < MAX_AGE_MS);
         self.count.store(timed.len(), Ordering::Relaxed);
     }
 }
@@ -207,7 +207,7 @@ mod tests {
             .map(|(sid, summary)| (sid.clone(), summary.count, summary.sum))
             .collect();
         assert_eq!(seen, [("1".to_owned(), 1, 5), ("2".to_owned(), 1, 7)]);
-        acks.acknowledged(&recorder, Sid(1), Zxid(30), 1_000 + LONGEST_MS);
+        acks.acknowledged(&recorder, Sid(1), Zxid(30), 1_000 + MAX_AGE_MS);
         assert!(!acks.is_running());
     }
 

@@ -11,9 +11,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long a shutdown waits for outstanding client requests.
-const CLIENTS_LIMIT: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the transfer. The core normally gives up earlier, unless its lock is contended.
-const LEADER_LIMIT: Duration = Duration::from_secs(7);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(7);
 const INTERVAL: Duration = Duration::from_millis(1);
 
 /// The role requested for this server.
@@ -68,7 +68,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             .iter()
             .any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0))
     };
-    if !waits_for(CLIENTS_LIMIT, || !has_clients()) {
+    if !waits_for(DRAIN_TIMEOUT, || !has_clients()) {
         info!(
             "Timed out waiting for outstanding requests at shutdown; closing their connections \
              without a response"
@@ -80,7 +80,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
             dispatcher.services.now(),
             [Input::HandOver { departure: Departure::Stop, to: None }],
         );
-        if !waits_for(LEADER_LIMIT, || !leads()) {
+        if !waits_for(TRANSFER_TIMEOUT, || !leads()) {
             warn!("Leadership transfer timed out; shutting down while still the leader");
         }
     }

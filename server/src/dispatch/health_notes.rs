@@ -22,16 +22,16 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 pub use limits::{LimitNotes, Resources};
 
 /// Number of recent leader changes to remember.
-const MOST_TERMS: usize = 16;
+const MAX_TERMS: usize = 16;
 /// Slow fsyncs at most this far apart count as one episode.
 const SYNCS_APART_MS: u64 = 60_000;
 /// Smallest wall clock jump to report. NTP adjustments are smaller.
-const LEAST_JUMP_MS: i64 = 5_000;
+const MIN_JUMP_MS: i64 = 5_000;
 /// Clock skew is estimated from the minimum propagation delay over one to two of these periods.
-const WAY_PERIOD_MS: u64 = 60_000;
+const SKEW_PERIOD_MS: u64 = 60_000;
 /// After this long without a packet from the leader or a commit, delayed transactions are expected.
 /// It is well below the threshold for reporting clock skew.
-const HOLD_UP_MS: u64 = 5_000;
+const STALL_MS: u64 = 5_000;
 /// Time for such delayed transactions to arrive.
 const BACKLOG_MS: u64 = 3_000;
 
@@ -204,7 +204,7 @@ impl HealthNotes {
         let mut service = unpoisoned(self.service.lock());
         let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
         if is_another && cause != ElectionCause::HandOver {
-            if service.terms_ms.len() >= MOST_TERMS {
+            if service.terms_ms.len() >= MAX_TERMS {
                 service.terms_ms.remove(0);
             }
             service.terms_ms.push(now_ms);
@@ -225,7 +225,7 @@ impl HealthNotes {
             peer.outstanding() > 0,
             core.oldest_in_flight_ms(),
         );
-        if peer.is_stalled() || since_ms.is_some_and(|since_ms| now_ms > since_ms + HOLD_UP_MS) {
+        if peer.is_stalled() || since_ms.is_some_and(|since_ms| now_ms > since_ms + STALL_MS) {
             self.expect_backlog(now_ms);
         }
         since_ms
@@ -244,7 +244,7 @@ impl HealthNotes {
                     // the packets of that time come first.
                     let before_ms = self.leader_heard_ms.load(Ordering::Relaxed);
                     self.leader_heard_ms.store(now_ms, Ordering::Relaxed);
-                    if now_ms > before_ms + HOLD_UP_MS && before_ms > 0 {
+                    if now_ms > before_ms + STALL_MS && before_ms > 0 {
                         self.expect_backlog(now_ms);
                     }
                 }
@@ -295,7 +295,7 @@ impl HealthNotes {
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
     /// backlog only increases it, so small and negative values are always valid samples.
     pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
-        if way_ms > HOLD_UP_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
+        if way_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
         }
         let mut clock = unpoisoned(self.clock.lock());
@@ -312,8 +312,8 @@ impl ClockLog {
 
     fn turn(&mut self, now_ms: u64) {
         let age_ms = now_ms.saturating_sub(self.period_ms);
-        if age_ms >= WAY_PERIOD_MS {
-            let ended = self.present_ms.take().filter(|_| age_ms < 2 * WAY_PERIOD_MS);
+        if age_ms >= SKEW_PERIOD_MS {
+            let ended = self.present_ms.take().filter(|_| age_ms < 2 * SKEW_PERIOD_MS);
             (self.before_ms, self.period_ms) = (ended, now_ms);
         }
     }
@@ -325,7 +325,7 @@ impl ClockLog {
             .difference_ms
             .replace(difference_ms)
             .map_or(0, |before_ms| difference_ms - before_ms);
-        if jump_ms.abs() >= LEAST_JUMP_MS {
+        if jump_ms.abs() >= MIN_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
             // These delays were measured before the jump.
             self.forget_ways();

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Limit on how long a stalled thread delays session expiry. By then its clients have given up and
 /// `/livez` fails, and the locks of dead sessions must eventually be released.
-const LONGEST_DELAY_MS: u64 = 30_000;
+const MAX_DELAY_MS: u64 = 30_000;
 
 /// A poll returns its oldest events first, so this many full batches reach all that were ready when
 /// the first was taken, with up to 65,000 busy connections in one reactor.
@@ -72,7 +72,7 @@ impl Hearing {
     pub fn through_ms(&self, now_ms: u64) -> u64 {
         let times =
             self.reactors.iter().chain(&self.peers).map(|at| at.through_ms.load(Ordering::Acquire));
-        times.fold(now_ms, u64::min).max(now_ms.saturating_sub(LONGEST_DELAY_MS))
+        times.fold(now_ms, u64::min).max(now_ms.saturating_sub(MAX_DELAY_MS))
     }
 }
 
@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(hearing.through_ms(500), 100, "the round of the peers is not finished");
         hearing.peers_begin_round(450);
         assert_eq!(hearing.through_ms(500), 200);
-        assert_eq!(hearing.through_ms(1000 + LONGEST_DELAY_MS), 1000);
+        assert_eq!(hearing.through_ms(1000 + MAX_DELAY_MS), 1000);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use std::{io, thread};
 /// The token of a reactor's waker.
 pub const WAKE: Token = Token(usize::MAX);
 /// Polling interval while waiting for a turn to finish.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What other threads may ask of a running reactor. Neither call waits for the reactor.
 pub trait RunningReactor: Send + Sync {
@@ -125,7 +125,7 @@ impl ReactorHandle {
     pub fn wait_for_end_of_turn(&self) {
         let began_ms = self.turn_began_ms();
         while began_ms.is_some() && self.turn_began_ms() == began_ms {
-            thread::sleep(LOOK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The maximum sleep, which is the resolution of all timers here.
-const LONGEST_SLEEP_MS: u64 = 50;
+const MAX_SLEEP_MS: u64 = 50;
 /// Container and TTL znodes to examine per acquisition of the tree lock.
 const SEARCHED_AT_ONCE: usize = 8192;
 /// Znodes to delete per acquisition of the core lock. Each deletion is logged.
@@ -77,10 +77,10 @@ impl Maintenance {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         dispatcher.tick_on_this_thread();
-        let longest_ms = LONGEST_SLEEP_MS.min(self.reaper.search_interval_ms);
+        let longest_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
         let mut pulse = Pulse::new(
             services.now().mono_ms,
-            LONGEST_SLEEP_MS,
+            MAX_SLEEP_MS,
             u64::from(services.config.tick_time_ms),
         );
         while !services.is_stopping() {
@@ -116,7 +116,7 @@ impl Maintenance {
             core.set_heard_through(heard_ms);
             (core.next_work_ms(), core.next_deadline_ms())
         };
-        let mut sleep_ms = LONGEST_SLEEP_MS;
+        let mut sleep_ms = MAX_SLEEP_MS;
         match deadline_ms {
             Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
             // A ping may still be unprocessed. Wake the I/O threads, because only a completed

@@ -11,7 +11,7 @@ use crate::disk::milestones;
 use crate::disk::session_notes::{self, NoteTaker};
 use crate::disk::snapshots::{SnapshotRequests, Snapshots};
 use crate::disk::streaming;
-use crate::dispatch::dispatcher::{Dispatcher, MOST_REACTORS};
+use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
@@ -57,7 +57,7 @@ pub fn open_reactors(
         .reactors
         .or_else(of_test)
         .unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS))
-        .min(MOST_REACTORS);
+        .min(MAX_REACTORS);
     let options =
         FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
     let in_flight = Arc::default();

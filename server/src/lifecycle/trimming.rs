@@ -12,8 +12,8 @@ const INTERVAL_MS: u64 = 1000;
 const ZNODE_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 2048;
 /// Trim when the tree has shrunk by at least this many bytes and this fraction of its peak.
-const LEAST_LOSS_BYTES: u64 = 4 << 20;
-const LEAST_LOSS_ONE_OF: u64 = 8;
+const MIN_LOSS_BYTES: u64 = 4 << 20;
+const MIN_LOSS_DIVISOR: u64 = 8;
 /// Trimming locks the allocator, so wait this multiple of its duration before the next check.
 const PAUSES_PER_TRIM: u64 = 20;
 
@@ -65,7 +65,7 @@ impl Trimmer {
         self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
         if now_ms >= self.next_look_ms {
             self.next_look_ms = now_ms + INTERVAL_MS;
-            let has_lost = |peak| peak - bytes >= LEAST_LOSS_BYTES.max(peak / LEAST_LOSS_ONE_OF);
+            let has_lost = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
             if self.peak_bytes.is_none_or(has_lost) {
                 (self.peak_bytes, self.shrinking) = (Some(bytes), Some(Shrinking::FIRST));
                 self.awaits_snapshot = has_view;

@@ -133,7 +133,7 @@ impl AdminServer {
             snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
             restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
             moves: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
-            level_changes: Mutex::new(RateLimiter::new(MOST_LEVEL_CHANGES, OPERATION_INTERVAL)),
+            level_changes: Mutex::new(RateLimiter::new(MAX_LEVEL_CHANGES, OPERATION_INTERVAL)),
             host: environment::host_name().unwrap_or_default(),
             page: Page::new(),
             config: config.clone(),
@@ -319,7 +319,7 @@ impl AdminServer {
             return json(500, responses::failure(name, RESTORE_BY_HAND));
         }
         let begun = Instant::now();
-        body.allow(RESTORE_TIME);
+        body.allow(RESTORE_TIMEOUT);
         body.look_up_after(restore::STOP_CHECK_INTERVAL);
         let staged = match restore::stage(services, body) {
             Ok(staged) => staged,
@@ -340,7 +340,7 @@ impl AdminServer {
         // The old server must release the data directory before the new one can start.
         drop(attached);
         let mut attachments = unpoisoned(self.attachments.lock());
-        while *attachments == before && begun.elapsed() < RESTORE_TIME {
+        while *attachments == before && begun.elapsed() < RESTORE_TIMEOUT {
             attachments =
                 unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
         }
@@ -357,7 +357,7 @@ impl AdminServer {
 }
 
 /// Limit for receiving and loading a snapshot.
-const RESTORE_TIME: Duration = Duration::from_secs(3600);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A single restored member would have a history that the others do not have, or would be
 /// synchronised again.
@@ -434,10 +434,10 @@ impl Handler for AdminServer {
 
 /// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
 /// the same timeout.
-const LONGEST_TURN_MS: u64 = 30_000;
-/// The rate limit window: one leadership transfer and [`MOST_LEVEL_CHANGES`] log level changes.
+const MAX_REACTOR_STALL_MS: u64 = 30_000;
+/// The rate limit window: one leadership transfer and [`MAX_LEVEL_CHANGES`] log level changes.
 const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
-const MOST_LEVEL_CHANGES: usize = 5;
+const MAX_LEVEL_CHANGES: usize = 5;
 const PLAIN: &str = "text/plain;charset=utf-8";
 
 fn json(status: u16, text: String) -> Response {
@@ -471,7 +471,7 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
 /// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
 fn liveness(attached: Option<&Attached>) -> Response {
     match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher)) {
-        ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
+        ..=MAX_REACTOR_STALL_MS => Response::text(200, PLAIN, "ok\n"),
         turn_ms => Response::text(
             503,
             PLAIN,

@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 /// Enough for millions of watches. Longer output is truncated with a warning.
-const LONGEST_ANSWER_BYTES: usize = 256 << 20;
+const MAX_ANSWER_BYTES: usize = 256 << 20;
 /// Commands with large output wait while more than this is unsent. A client that does not read its
 /// response is closed after `nio.sessionlessCnxnTimeout`.
 const UNSENT_LIMIT_BYTES: usize = 64 << 20;
@@ -129,7 +129,7 @@ impl FourLetterWords {
         let mut text = Vec::new();
         let mut packets = 0;
         let mut chunks = Chunks::new(|chunk: &[u8]| {
-            if text.len() + chunk.len() > LONGEST_ANSWER_BYTES {
+            if text.len() + chunk.len() > MAX_ANSWER_BYTES {
                 return Err(fmt::Error);
             }
             text.extend_from_slice(chunk);

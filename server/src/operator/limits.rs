@@ -17,12 +17,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Number of znodes or clients to report per limit.
-const MOST_NAMED: usize = 3;
+const MAX_NAMED: usize = 3;
 /// Range of the resource polling interval.
-const LEAST_INTERVAL: Duration = Duration::from_secs(1);
-const LONGEST_INTERVAL: Duration = Duration::from_secs(10);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval is this multiple of a poll's duration, since a poll may list all descriptors.
-const PAUSES_PER_LOOK: u32 = 100;
+const POLL_INTERVAL_FACTOR: u32 = 100;
 
 /// The recipient of a health report. The report is public, but znode paths and client details are
 /// not.
@@ -78,8 +78,8 @@ pub fn watch_resources(services: &Services) {
         let disks = disks(&services.config);
         let (descriptors, memory) = (resources::descriptors(), resources::memory());
         services.health.limits.set_resources(Resources { disks, descriptors, memory });
-        let interval = begun.elapsed() * PAUSES_PER_LOOK;
-        std::thread::park_timeout(interval.clamp(LEAST_INTERVAL, LONGEST_INTERVAL));
+        let interval = begun.elapsed() * POLL_INTERVAL_FACTOR;
+        std::thread::park_timeout(interval.clamp(MIN_INTERVAL, MAX_INTERVAL));
     }
 }
 
@@ -102,7 +102,7 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
     let mut usages = of_resources(services.health.limits.resources());
     let mut sessions: Vec<_> = dispatcher.core().crowded_sessions().collect();
     sessions.sort_by_key(|(_, used, _)| std::cmp::Reverse(*used));
-    usages.extend(sessions.into_iter().take(MOST_NAMED).map(|(session, used, most)| Usage {
+    usages.extend(sessions.into_iter().take(MAX_NAMED).map(|(session, used, most)| Usage {
         limit: Limit::Ephemerals,
         subject: session.to_string(),
         is_visible: audience.sees_clients(services),
@@ -121,7 +121,7 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
             Measure::Sequence => (Limit::Sequence, i32::MAX as u64),
             Measure::Version => (Limit::Version, i32::MAX as u64),
         };
-        usages.extend(tree.outliers(measure, MOST_NAMED).into_iter().map(|(path, used)| {
+        usages.extend(tree.outliers(measure, MAX_NAMED).into_iter().map(|(path, used)| {
             let is_visible = audience.sees_path(services, &tree, &path);
             Usage { limit, subject: path, is_visible, used, most }
         }));
@@ -130,7 +130,7 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
         let counts = |frame: &&LongFrame| {
             frame.is_request == (limit == Limit::Request) && could_recur(frame, &tree)
         };
-        usages.extend(frames.iter().filter(counts).take(MOST_NAMED).map(|frame| {
+        usages.extend(frames.iter().filter(counts).take(MAX_NAMED).map(|frame| {
             let is_visible = match &frame.path {
                 Some(path) => audience.sees_path(services, &tree, path),
                 None => audience.sees_clients(services),

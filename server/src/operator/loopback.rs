@@ -22,7 +22,7 @@ use std::time::Duration;
 /// Limit for each step.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 /// Answers consist of a path and a Stat.
-const LONGEST_ANSWER_BYTES: usize = 1 << 20;
+const MAX_ANSWER_BYTES: usize = 1 << 20;
 
 /// A change of a znode.
 pub enum Change<'a> {
@@ -186,7 +186,7 @@ fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
-    if length > LONGEST_ANSWER_BYTES {
+    if length > MAX_ANSWER_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut answer = vec![0; length];

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 /// Queue capacity for CLI requests, and for queries from other servers.
-const MOST_WAITING: usize = 16;
+const MAX_WAITING: usize = 16;
 
 /// A failed request: an HTTP status, and a message with the cause and remedy.
 #[derive(Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl OnCall {
         name: &str,
         handle: fn(&Self, T),
     ) -> Result<SyncSender<Option<T>>, Failure> {
-        let (sender, items) = sync_channel(MOST_WAITING);
+        let (sender, items) = sync_channel(MAX_WAITING);
         let (this, for_stop) = (self.clone(), sender.clone());
         let run = move || {
             while let Ok(Some(item)) = items.recv() {

@@ -10,7 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 
 /// Addresses that one name may contribute.
-const MOST_ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DialOptions {
@@ -105,7 +105,7 @@ impl Dial {
             let attempted = self.attempts.iter().map(|attempt| &attempt.candidate);
             attempted.chain(&self.untried).any(|candidate| candidate.address == *address)
         };
-        let new = found.iter().filter(|address| !is_known(address)).take(MOST_ADDRESSES);
+        let new = found.iter().filter(|address| !is_known(address)).take(MAX_ADDRESSES);
         let new: Vec<Candidate> = new.map(|&address| Candidate { host, address }).collect();
         if let Some(earlier) = moved_from.filter(|_| !new.is_empty()) {
             self.untried.push_back(earlier);

@@ -34,14 +34,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Accepted connections without an opening. A new one replaces the oldest.
-const MOST_UNIDENTIFIED: usize = 64;
+const MAX_UNIDENTIFIED: usize = 64;
 /// Servers outside the configuration: joiners, and observers without an id. A new one replaces the
 /// oldest.
-const MOST_GUESTS: usize = 64;
+const MAX_NON_MEMBERS: usize = 64;
 /// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
-const MOST_RECEIVED: usize = 100;
+const MAX_RECEIVED: usize = 100;
 /// Configured and announced addresses of one server.
-const MOST_ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
 const READS_PER_TURN: usize = 16;
 const SCRATCH_BYTES: usize = 16 << 10;
@@ -110,7 +110,7 @@ pub struct ElectionLinks {
     handshakes: Option<Handshakes<Sid>>,
     /// Connections with more to read than one turn allows.
     unfinished: BTreeSet<Token>,
-    /// [`MOST_GUESTS`], or fewer if descriptors were scarce at the last accept.
+    /// [`MAX_NON_MEMBERS`], or fewer if descriptors were scarce at the last accept.
     most_guests: usize,
     /// Number for the next observer that has none.
     next_anonymous: i64,
@@ -200,7 +200,7 @@ impl ElectionLinks {
             retry_ms: BIND_PAUSE_MS,
             most_attempts: ensemble.options.election_port_bind_retry,
             is_one_enough: false,
-            most_strangers: MOST_GUESTS.min(MOST_UNIDENTIFIED),
+            most_strangers: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
             socket,
         };
         let mut links = Self {
@@ -222,7 +222,7 @@ impl ElectionLinks {
             listeners: Listeners::new(listen, Tokens::of_range(1)),
             handshakes: None,
             unfinished: BTreeSet::new(),
-            most_guests: MOST_GUESTS,
+            most_guests: MAX_NON_MEMBERS,
             next_anonymous: -1,
             received: VecDeque::new(),
             beats: Vec::new(),
@@ -477,7 +477,7 @@ impl ElectionLinks {
             .cloned()
             .collect();
         addresses.extend(announced);
-        addresses.truncate(MOST_ADDRESSES);
+        addresses.truncate(MAX_ADDRESSES);
         if addresses.is_empty() {
             debug!("There is no address for server {sid}");
             return;
@@ -617,13 +617,13 @@ impl ElectionLinks {
 
     fn accept(&mut self, registry: &Registry, now_ms: u64) {
         for (connection, supply) in self.listeners.accept(registry, now_ms) {
-            self.most_guests = supply.most_strangers(MOST_GUESTS);
+            self.most_guests = supply.most_strangers(MAX_NON_MEMBERS);
             debug!("Received connection request from {}", connection.address);
             if let Some(handshakes) = &mut self.handshakes {
                 handshakes.accept(registry, connection, supply, now_ms);
                 continue;
             }
-            self.limit_unidentified(registry, supply.most_strangers(MOST_UNIDENTIFIED));
+            self.limit_unidentified(registry, supply.most_strangers(MAX_UNIDENTIFIED));
             let (token, deadline_ms) =
                 (connection.token, now_ms.saturating_add(self.opening_limit_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
@@ -780,7 +780,7 @@ impl ElectionLinks {
                 self.letters.push((peer, letter));
                 continue;
             }
-            if self.received.len() >= MOST_RECEIVED {
+            if self.received.len() >= MAX_RECEIVED {
                 self.received.pop_front();
             }
             self.received.push_back((peer, Bytes::copy_from_slice(message)));

@@ -1,6 +1,6 @@
 //! Runs each TLS and SASL handshake on its own thread, because the peer or the KDC may be slow.
 //!
-//! At most [`MOST_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
+//! At most [`MAX_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
 //! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
 //! block others. The connection limits shrink when file descriptors are scarce.
 
@@ -17,18 +17,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Accepted connections whose handshakes run.
-const MOST_ACCEPTED: usize = 128;
+const MAX_ACCEPTED: usize = 128;
 /// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
-const MOST_WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 /// A handshake that runs has a socket, a poll and a waker.
 const DESCRIPTORS_OF_RUNNING: usize = 3;
 /// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
 /// KDC may be silent for minutes.
-const MOST_DIALLED: usize = 128;
+const MAX_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
 /// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
-const LEAST_LIMIT_MS: u64 = 10_000;
+const MIN_LIMIT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
 
@@ -60,7 +60,7 @@ pub struct Handshakes<K> {
     /// By number, the oldest first.
     running: BTreeMap<u64, Running<K>>,
     waiting: VecDeque<Connection>,
-    /// [`MOST_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
+    /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
     most_accepted: usize,
     /// Handshakes that could not begin.
     refused: Vec<Finished<K>>,
@@ -98,13 +98,13 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         Self {
             security,
             port,
-            limit_ms: limit_ms.max(LEAST_LIMIT_MS),
+            limit_ms: limit_ms.max(MIN_LIMIT_MS),
             hosts: Arc::default(),
             // As many reports as handshakes.
             reports: Queue::new(usize::MAX, wakeup),
             running: BTreeMap::new(),
             waiting: VecDeque::new(),
-            most_accepted: MOST_ACCEPTED,
+            most_accepted: MAX_ACCEPTED,
             refused: Vec::new(),
             next_number: 0,
         }
@@ -151,7 +151,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let Dialled { to, host, connection } = dialled;
-        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED
+        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MAX_DIALLED
         {
             let reason =
                 "too many handshakes in progress; check that the KDC is reachable".to_owned();
@@ -170,8 +170,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let descriptors =
-            supply.most_strangers(MOST_ACCEPTED * DESCRIPTORS_OF_RUNNING + MOST_WAITING);
-        self.most_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MOST_ACCEPTED);
+            supply.most_strangers(MAX_ACCEPTED * DESCRIPTORS_OF_RUNNING + MAX_WAITING);
+        self.most_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MAX_ACCEPTED);
         // Two at least, so that a server that has spoken outlasts silent newcomers.
         let most_waiting =
             descriptors.saturating_sub(self.most_accepted * DESCRIPTORS_OF_RUNNING).max(2);

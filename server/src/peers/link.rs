@@ -22,7 +22,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// A learner with a longer queue is disconnected: it will be synchronised from the files when it
 /// connects again. The bound is this large since a learner that receives or writes a snapshot reads
 /// nothing else for minutes. Transactions in several queues are in memory once.
-const LONGEST_QUEUE_BYTES: usize = 512 << 20;
+const MAX_QUEUE_BYTES: usize = 512 << 20;
 /// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as
 /// packets.
 const ENCODED_AHEAD_BYTES: usize = 512 << 10;
@@ -275,7 +275,7 @@ impl Link {
             return packet.encode(state.out.tail());
         }
         state.queue.push(packet);
-        if state.queue.bytes > LONGEST_QUEUE_BYTES {
+        if state.queue.bytes > MAX_QUEUE_BYTES {
             warn!(
                 "Dropping the quorum connection to {}: send queue is full ({} bytes)",
                 self.peer, state.queue.bytes

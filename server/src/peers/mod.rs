@@ -58,18 +58,18 @@ use std::time::Duration;
 
 const WAKE: Token = Token(usize::MAX);
 /// The longest sleep. It bounds the delay of a stop.
-const LONGEST_SLEEP_MS: u64 = 50;
+const MAX_SLEEP_MS: u64 = 50;
 /// Sleep while the leader is not read because our disk is behind.
 const PAUSED_SLEEP_MS: u64 = 2;
 /// Bound on connected learners, and on other programs that have connected to the quorum port.
-const MOST_LINKS: usize = 1024;
+const MAX_LINKS: usize = 1024;
 /// The next address of a leader is tried when the one before has not answered for so long.
 const NEXT_ADDRESS_MS: u64 = 1000;
 /// Pause between attempts to bind the quorum port.
 const BIND_PAUSE_MS: u64 = 200;
 /// Links that have not identified themselves. A new one replaces the oldest, so that leaked
 /// connections keep no learner out.
-const MOST_UNIDENTIFIED: usize = 256;
+const MAX_UNIDENTIFIED: usize = 256;
 
 /// The part of the running server that the peer thread uses.
 pub trait Host: Send + Sync {
@@ -135,7 +135,7 @@ pub struct Peers {
     /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
-    /// [`MOST_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
+    /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
     most_unidentified: usize,
     /// The number of the next learner's link.
     next_link: u64,
@@ -189,7 +189,7 @@ impl Peers {
             retry_ms: BIND_PAUSE_MS,
             most_attempts: 0,
             is_one_enough: true,
-            most_strangers: MOST_UNIDENTIFIED,
+            most_strangers: MAX_UNIDENTIFIED,
             socket,
         };
         let peers = Self {
@@ -202,7 +202,7 @@ impl Peers {
             readers: Readers::new(links.clone(), store, longest_transaction),
             links,
             ensemble,
-            most_unidentified: MOST_UNIDENTIFIED,
+            most_unidentified: MAX_UNIDENTIFIED,
             next_link: 1,
             oracle: Oracle::default(),
             tasks: Vec::new(),
@@ -215,7 +215,7 @@ impl Peers {
     pub fn run(mut self, tick_ms: u32) {
         let host = self.host.clone();
         let mut events = Events::with_capacity(256);
-        let mut pulse = Pulse::new(host.now().mono_ms, LONGEST_SLEEP_MS, tick_ms.into());
+        let mut pulse = Pulse::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
         // The core of a member wants to elect at once.
         host.handle_inputs(host.now(), &mut self.inputs);
         while !host.is_stopping() {
@@ -251,7 +251,7 @@ impl Peers {
             handshakes.and_then(Handshakes::next_timer_ms),
         ];
         let longest_ms =
-            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { LONGEST_SLEEP_MS };
+            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { MAX_SLEEP_MS };
         let now_ms = self.host.now().mono_ms;
         let wait_ms = timers
             .into_iter()
@@ -422,12 +422,12 @@ impl Peers {
         }
         for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
             static TOO_MANY: Seldom = Seldom::new();
-            self.most_unidentified = supply.most_strangers(MOST_UNIDENTIFIED);
+            self.most_unidentified = supply.most_strangers(MAX_UNIDENTIFIED);
             // Links that claim to be learners could otherwise take the descriptors for files. The
             // configured members always have room, each also while its last link is still open.
             let of_members =
                 2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
-            let most = if supply.is_exhausted() { of_members } else { MOST_LINKS };
+            let most = if supply.is_exhausted() { of_members } else { MAX_LINKS };
             if self.readers.len() >= most {
                 if let Some(more) = TOO_MANY.allow() {
                     warn!(
@@ -523,14 +523,14 @@ impl Peers {
         }
     }
 
-    /// Reads the oracle's file at least once in [`LONGEST_SLEEP_MS`], and at once if `is_needed`.
+    /// Reads the oracle's file at least once in [`MAX_SLEEP_MS`], and at once if `is_needed`.
     /// As in Java, a file that cannot be read says no.
     fn ask_oracle(&mut self, now_ms: u64, is_needed: bool) {
         let Some(path) = &self.ensemble.options.oracle_path else { return };
         if !is_needed && now_ms < self.oracle.read_again_ms {
             return;
         }
-        self.oracle.read_again_ms = now_ms + LONGEST_SLEEP_MS;
+        self.oracle.read_again_ms = now_ms + MAX_SLEEP_MS;
         let mut first = [0];
         let read = File::open(path).and_then(|mut file| file.read(&mut first));
         let says = Some(matches!(read, Ok(1)) && first[0] == b'1');

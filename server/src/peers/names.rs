@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 /// Limit for a lookup when earlier addresses are known.
 const ANSWER_LIMIT: Duration = Duration::from_millis(250);
 /// Bound on the cache: any program that reaches the election port can send names.
-const MOST_NAMES: usize = 200;
+const MAX_NAMES: usize = 200;
 /// Callbacks that wait for one late answer. Further callers look the name up again with their next
 /// attempt.
-const MOST_CALLBACKS: usize = 64;
+const MAX_CALLBACKS: usize = 64;
 /// Interval at which [`Lookups`] wants to be asked while answers are outstanding.
 const CHECK_INTERVAL_MS: u64 = 2;
 
@@ -195,7 +195,7 @@ fn query_within(
         let callbacks =
             names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
         if let Ok(found) = &found
-            && (names.last.len() < MOST_NAMES || names.last.contains_key(&name))
+            && (names.last.len() < MAX_NAMES || names.last.contains_key(&name))
         {
             names.last.insert(name, found.clone());
         }
@@ -225,7 +225,7 @@ fn await_late_answer(
     let Some(Pending { begun, callbacks }) = names.pending.get_mut(host) else {
         return names.last.get(host).cloned().unwrap_or(before);
     };
-    if callbacks.len() < MOST_CALLBACKS {
+    if callbacks.len() < MAX_CALLBACKS {
         let known = before.clone();
         callbacks.push(Box::new(move |found| {
             if found != known {

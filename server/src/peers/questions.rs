@@ -23,11 +23,11 @@ pub const PART_BYTES: usize = 12 << 10;
 /// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
 pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
 /// Bound on an answer.
-const LONGEST_ANSWER_BYTES: usize = 4 << 20;
+const MAX_ANSWER_BYTES: usize = 4 << 20;
 /// Answers whose further parts can be fetched. A new one replaces the oldest.
-const MOST_HELD: usize = 16;
+const MAX_HELD: usize = 16;
 /// Time for a connection to be made, and then for the member to take the question.
-const TAKING_MS: u64 = 1500;
+const ACCEPT_TIMEOUT_MS: u64 = 1500;
 /// Time for each part of an answer.
 const PART_MS: u64 = 5000;
 /// Time for all answers.
@@ -144,7 +144,7 @@ impl Exchange {
         let end = self.received.len() + letter.content.len();
         let fits = letter.offset == self.received.len()
             && end <= letter.total
-            && letter.total <= LONGEST_ANSWER_BYTES;
+            && letter.total <= MAX_ANSWER_BYTES;
         match letter.kind {
             Kind::Taken => {}
             Kind::Part if fits => {
@@ -208,7 +208,7 @@ impl Members {
 
     pub fn answer(&self, Asked { from, id, .. }: Asked, answer: Vec<u8>) {
         let mut state = self.state();
-        if state.held.len() >= MOST_HELD {
+        if state.held.len() >= MAX_HELD {
             state.held.pop_front();
         }
         state.held.push_back((from, id, answer.into()));
@@ -239,7 +239,7 @@ impl Members {
             unsent: Some(Letter { content: question.clone(), ..Letter::new(Kind::Question, id) }),
             link: None,
             is_taken: false,
-            deadline_ms: begun_ms + TAKING_MS,
+            deadline_ms: begun_ms + ACCEPT_TIMEOUT_MS,
             received: Vec::new(),
             outcome: None,
         };
@@ -281,7 +281,7 @@ impl Members {
             } else if !links.send_letter(registry, member, &letter, now_ms) {
                 exchange.unsent = Some(letter);
             } else if !exchange.is_taken {
-                (exchange.link, exchange.deadline_ms) = (link, now_ms + TAKING_MS);
+                (exchange.link, exchange.deadline_ms) = (link, now_ms + ACCEPT_TIMEOUT_MS);
             }
         });
     }
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_part_that_does_not_fit_ends_the_exchange() {
-        for (offset, total) in [(1, 9), (0, 2), (0, LONGEST_ANSWER_BYTES + 1)] {
+        for (offset, total) in [(1, 9), (0, 2), (0, MAX_ANSWER_BYTES + 1)] {
             let mut exchange = exchange();
             let content = "abc".into();
             exchange.receive(Letter { offset, total, content, ..Letter::new(Kind::Part, 1) }, 0);

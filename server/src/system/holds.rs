@@ -26,7 +26,7 @@ const NAMES: [&str; 3] = ["core_hold", "tree_hold", "turn"];
 type Hold = (u64, &'static Location<'static>);
 
 static IS_ON: AtomicBool = AtomicBool::new(false);
-static LONGEST: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
+static MAX_HOLDS: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
 
 /// Begins to measure if the environment asks for it.
 pub fn begin_if_asked() {
@@ -36,12 +36,12 @@ pub fn begin_if_asked() {
 }
 
 pub fn reset() {
-    *unpoisoned(LONGEST.lock()) = [None; 3];
+    *unpoisoned(MAX_HOLDS.lock()) = [None; 3];
 }
 
 /// Returns the lines for `mntr`; none unless holds are measured.
 pub fn lines() -> String {
-    let longest = *unpoisoned(LONGEST.lock());
+    let longest = *unpoisoned(MAX_HOLDS.lock());
     let lines = NAMES.iter().zip(longest).map(|(name, hold)| {
         let (us, at) = hold
             .map_or((0, "-".to_owned()), |(us, at)| (us, format!("{}:{}", at.file(), at.line())));
@@ -83,7 +83,7 @@ impl Drop for Stopwatch {
 #[cold]
 fn note(lock: Lock, (begun_us, at): Hold) {
     let us = processor_us() - begun_us;
-    let longest = &mut unpoisoned(LONGEST.lock())[lock as usize];
+    let longest = &mut unpoisoned(MAX_HOLDS.lock())[lock as usize];
     if longest.is_none_or(|(longest_us, _)| us > longest_us) {
         *longest = Some((us, at));
     }

@@ -78,7 +78,7 @@ pub struct Waiters {
 
 impl Waiters {
     /// Limit on yielding, because the waiters may be blocked by a third thread.
-    const PATIENCE: Duration = Duration::from_millis(20);
+    const MAX_YIELD: Duration = Duration::from_millis(20);
     const INTERVAL: Duration = Duration::from_micros(20);
 
     /// Calls `lock`, which blocks.
@@ -96,7 +96,7 @@ impl Waiters {
         let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;
         if has_waiters() {
             let since = Instant::now();
-            while has_waiters() && since.elapsed() < Self::PATIENCE {
+            while has_waiters() && since.elapsed() < Self::MAX_YIELD {
                 std::thread::sleep(Self::INTERVAL);
             }
         }

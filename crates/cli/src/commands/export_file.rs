@@ -1,7 +1,7 @@
 //! Reads the exports that [`crate::export`] writes. Editors and formatters may change the file: a
 //! byte order mark, UTF-16 and other line breaks are accepted.
 
-use super::json_objects::{LONGEST_OBJECT_BYTES, Objects, ReadError};
+use super::json_objects::{MAX_OBJECT_BYTES, Objects, ReadError};
 use crate::export::{FORMAT, FORMAT_VERSION, Kind, Node, TTL_MASK};
 use crate::failure::Failure;
 use crate::path::{self, PathError};
@@ -15,7 +15,7 @@ use std::io::Read;
 
 /// Length of the longest first line. It is far less than a znode may take, so that a large JSON
 /// file of another kind is refused early.
-const LONGEST_HEADER_BYTES: usize = 2 << 20;
+const MAX_HEADER_BYTES: usize = 2 << 20;
 
 /// What is wrong with the line of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -117,13 +117,13 @@ pub fn read_nodes(
     };
     let mut objects = Objects::new(source).map_err(unreadable)?;
     let (line, header) =
-        objects.next(LONGEST_HEADER_BYTES).map_err(unreadable)?.unwrap_or((1, Value::Null));
+        objects.next(MAX_HEADER_BYTES).map_err(unreadable)?.unwrap_or((1, Value::Null));
     if header["format"] != FORMAT || header["version"] != FORMAT_VERSION {
         return Err(Failure::refused(format!("{name}, line {line}: {}", no_export())));
     }
     let mut count = 0u64;
     let mut is_whole = false;
-    while let Some((line, value)) = objects.next(LONGEST_OBJECT_BYTES).map_err(unreadable)? {
+    while let Some((line, value)) = objects.next(MAX_OBJECT_BYTES).map_err(unreadable)? {
         let wrong = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
         if is_whole {
             return Err(wrong("unexpected content after the end marker".to_owned()));

@@ -8,7 +8,7 @@ use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
 use oxkeeper_base::duration;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_driver::client::Operation;
-use oxkeeper_proto::inquiry::{LONGEST_BYTES, MARK};
+use oxkeeper_proto::inquiry::{MARK, MAX_BYTES};
 use oxkeeper_proto::{ErrorCode, OpCode};
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -20,7 +20,7 @@ pub(super) fn send<T: DeserializeOwned>(
     question: &Inquiry,
 ) -> Result<Option<Result<T, ErrorResponse>>, Failure> {
     let text = to_line(question);
-    if text.len() > LONGEST_BYTES {
+    if text.len() > MAX_BYTES {
         return Err(Failure::refused("The argument is too long."));
     }
     let body = [MARK, text.as_bytes()].concat();

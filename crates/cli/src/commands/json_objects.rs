@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use std::io::{self, BufReader, Bytes, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
-pub const LONGEST_OBJECT_BYTES: usize = 128 << 20;
+pub const MAX_OBJECT_BYTES: usize = 128 << 20;
 /// The most bytes of an object that are outside of strings and no white space. Each of them can
 /// become hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
-const MOST_STRUCTURE_BYTES: usize = 1 << 20;
+const MAX_STRUCTURE_BYTES: usize = 1 << 20;
 /// Length of the longest line between two objects.
-const LONGEST_OTHER_LINE_BYTES: usize = 64 << 10;
+const MAX_OTHER_LINE_BYTES: usize = 64 << 10;
 
 /// Why a file is no sequence of objects.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub enum Fault {
     NoJson(serde_json::Error),
     #[error(
         "JSON object too long (at most {} MiB per znode): was this file written by `export`?",
-        LONGEST_OBJECT_BYTES >> 20
+        MAX_OBJECT_BYTES >> 20
     )]
     TooLong,
 }
@@ -105,7 +105,7 @@ impl<'a> Objects<'a> {
                 _ => {}
             }
             structure_bytes += usize::from(!is_in_string && !byte.is_ascii_whitespace());
-            is_too_long = text.len() >= longest_bytes || structure_bytes > MOST_STRUCTURE_BYTES;
+            is_too_long = text.len() >= longest_bytes || structure_bytes > MAX_STRUCTURE_BYTES;
         }
         let fault = if depth > 0 {
             // A mistake such as a missing brace is the better explanation.
@@ -135,7 +135,7 @@ impl<'a> Objects<'a> {
         ];
         let line = self.line;
         let mut text = vec![first];
-        while text.len() < LONGEST_OTHER_LINE_BYTES
+        while text.len() < MAX_OTHER_LINE_BYTES
             && let Some(byte) = self.byte()?.filter(|byte| *byte != b'\n')
         {
             text.push(byte);
@@ -232,7 +232,7 @@ mod tests {
             let text = format!("\u{feff}{{\"data\":\"{data}\"}}");
             let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
             let mut objects = Objects::new(bytes.as_slice()).unwrap();
-            let (_, object) = objects.next(LONGEST_OBJECT_BYTES).unwrap().unwrap();
+            let (_, object) = objects.next(MAX_OBJECT_BYTES).unwrap().unwrap();
             assert_eq!(object["data"], data);
         }
     }

@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Number of children to create for all parents together, unless the user asks for all. It takes
 /// some seconds and some 100 MB of log.
-pub const MOST_CHILDREN: u64 = 1_000_000;
+pub const MAX_CHILDREN: u64 = 1_000_000;
 /// Number of reads and of transactions in flight.
-const QUESTIONS: usize = 256;
+const READS_IN_FLIGHT: usize = 256;
 const TRANSACTIONS: usize = 4;
 /// Number of children in a transaction, and its approximate length, which all servers accept.
 const CHILDREN_AT_ONCE: usize = 1000;
@@ -98,7 +98,7 @@ impl Sequences {
         let mut wanted = self.wanted().map(|(path, next)| (path.to_owned(), next));
         loop {
             interrupt.check()?;
-            if asked.len() < QUESTIONS
+            if asked.len() < READS_IN_FLIGHT
                 && let Some((path, next)) = wanted.next()
             {
                 let pending = context

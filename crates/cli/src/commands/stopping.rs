@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Interval at which the server is asked whether the session has ended.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How much longer than announced the end may take, for instance through an election.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn ask<T: DeserializeOwned>(context: &Context<'_>, question: &Inquiry) -> Result<T, Failure> {
     let unable = "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not support this \
@@ -60,7 +60,7 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
         context.console.flush();
     }
     let within = Duration::from_millis(ending.within_ms);
-    let deadline = Instant::now() + within + PATIENCE;
+    let deadline = Instant::now() + within + TIMEOUT;
     while !ending.has_ended {
         if Instant::now() > deadline {
             return Err(Failure::refused(format!(

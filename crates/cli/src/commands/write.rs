@@ -14,9 +14,9 @@ use std::fs::File;
 use std::io::{self, Read};
 
 /// The longest time to live, milliseconds (40 bits).
-const LONGEST_TTL_MS: i64 = 0xff_ffff_ffff;
+const MAX_TTL_MS: i64 = 0xff_ffff_ffff;
 /// The most that `set` reads from a file, which may be endless.
-const LONGEST_FILE_BYTES: u64 = 128 << 20;
+const MAX_FILE_BYTES: u64 = 128 << 20;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let given = &arguments.given;
@@ -38,9 +38,9 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     if ttl_ms.is_some() && is_container {
         return Err(Failure::refused("TTLs cannot be used with Container znodes"));
     }
-    if ttl_ms.is_some_and(|ttl_ms| !(1..=LONGEST_TTL_MS).contains(&ttl_ms)) {
+    if ttl_ms.is_some_and(|ttl_ms| !(1..=MAX_TTL_MS).contains(&ttl_ms)) {
         return Err(Failure::refused(format!(
-            "ttl must be positive and cannot be larger than: {LONGEST_TTL_MS}"
+            "ttl must be positive and cannot be larger than: {MAX_TTL_MS}"
         )));
     }
     let mode = match (is_ephemeral, is_sequential, is_container, ttl_ms.is_some()) {
@@ -107,17 +107,16 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
 /// Reads a file, or standard input for `-`, unchanged.
 fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
     let mut data = Vec::new();
-    let mut read =
-        |source: &mut dyn Read| source.take(LONGEST_FILE_BYTES + 1).read_to_end(&mut data);
+    let mut read = |source: &mut dyn Read| source.take(MAX_FILE_BYTES + 1).read_to_end(&mut data);
     let done = match name {
         "-" => read(&mut io::stdin()),
         _ => File::open(name).and_then(|mut file| read(&mut file)),
     };
     match done {
         Err(error) => Err(Failure::refused(format!("Cannot read {name}: {}", system_text(&error)))),
-        Ok(length) if length as u64 > LONGEST_FILE_BYTES => Err(Failure::refused(format!(
+        Ok(length) if length as u64 > MAX_FILE_BYTES => Err(Failure::refused(format!(
             "{name} is too large for a znode: over {} MiB",
-            LONGEST_FILE_BYTES >> 20
+            MAX_FILE_BYTES >> 20
         ))),
         Ok(_) => Ok(data),
     }

@@ -53,7 +53,7 @@ const SERVER_COLUMNS: &[Column] = &[
 const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 
 /// Lines that the further columns of servers leave for paths and clients.
-const LEAST_LINES_BELOW: usize = 8;
+const MIN_LINES_BELOW: usize = 8;
 
 impl Picture<'_> {
     /// Returns the lines to display.
@@ -68,7 +68,7 @@ impl Picture<'_> {
             .flat_map(|text| std::iter::once(String::new()).chain(text))
             .collect();
         for part in parts {
-            if lines.len() + part.len() + texts.len() + LEAST_LINES_BELOW <= self.height {
+            if lines.len() + part.len() + texts.len() + MIN_LINES_BELOW <= self.height {
                 lines.extend(part);
             }
         }

@@ -10,7 +10,7 @@ use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 /// Intervals between two questions of a read-only client for a read-write server: they double from
 /// the first to the longest, as in the C client.
 const FIRST_PROBE_MS: u64 = 200;
-const LONGEST_PROBE_MS: u64 = 60_000;
+const MAX_PROBE_MS: u64 = 60_000;
 
 /// The search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
@@ -308,7 +308,7 @@ impl Client {
 impl Client {
     fn probe_next(&mut self) {
         self.probe.last_ms = self.now_ms;
-        self.probe.interval_ms = (self.probe.interval_ms * 2).min(LONGEST_PROBE_MS);
+        self.probe.interval_ms = (self.probe.interval_ms * 2).min(MAX_PROBE_MS);
         self.probe.asked = self.servers.peek();
         if let Some(address) = self.probe.asked {
             self.outputs.push(Queued::Probe(address));

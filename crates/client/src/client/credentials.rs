@@ -6,7 +6,7 @@ use crate::operation::finish_frame;
 use oxkeeper_proto::{OpCode, Write};
 
 /// The longest scheme and secret together: no server takes more, and a frame's length has 31 bits.
-const LONGEST_BYTES: usize = 1 << 30;
+const MAX_BYTES: usize = 1 << 30;
 
 /// One scheme with its secret.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     pub fn new(scheme: &[u8], secret: &[u8], tag: u64) -> Result<Self, SubmitError> {
-        if scheme.len() + secret.len() > LONGEST_BYTES {
+        if scheme.len() + secret.len() > MAX_BYTES {
             return Err(SubmitError::BadArguments);
         }
         Ok(Self { scheme: scheme.into(), secret: secret.into(), waiting: Some(tag) })

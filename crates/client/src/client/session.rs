@@ -9,7 +9,7 @@ use oxkeeper_proto::{Reader, SessionId, Write};
 
 /// The shortest pause after all servers have failed: a session timeout of 0 is allowed and must not
 /// make a busy loop.
-const SHORTEST_PAUSE_MS: u64 = 10;
+const MIN_PAUSE_MS: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -64,7 +64,7 @@ impl Session {
 
     /// Returns the pause after all servers have failed.
     pub fn retry_pause_ms(&self) -> u64 {
-        (self.timeout_ms / 60).max(SHORTEST_PAUSE_MS)
+        (self.timeout_ms / 60).max(MIN_PAUSE_MS)
     }
 
     /// Appends the first frame of a connection.

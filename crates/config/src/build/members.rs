@@ -12,7 +12,7 @@ use crate::value::clamp;
 use crate::{EnsembleConfig, MemberOptions, dynamic, ensemble, rows};
 
 /// Session ids begin with the server's id. 255 marks the owners of TTL nodes.
-const LARGEST_EXTENDED_ID: i64 = 254;
+const MAX_EXTENDED_ID: i64 = 254;
 
 impl Loader {
     /// Reads members, groups and weights. Returns `None` after adding to `problems` if a line is
@@ -170,10 +170,10 @@ impl Loader {
                 config.to_text().replace('\n', ", ")
             ));
         }
-        if my_id.0 > LARGEST_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
+        if my_id.0 > MAX_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
             self.problems.push(format!(
                 "extendedTypesEnabled is true but Server ID is too large: myid is {my_id}. Cannot \
-                 be larger than {LARGEST_EXTENDED_ID}: its ephemeral nodes would be mistaken for \
+                 be larger than {MAX_EXTENDED_ID}: its ephemeral nodes would be mistaken for \
                  TTL nodes. Change the id in myid and in server.N"
             ));
         } else if !(0..=255).contains(&my_id.0) {

@@ -10,7 +10,7 @@ use super::classes::{self, LINE_ENDS, VERTICAL};
 const DEEPEST: u8 = 24;
 
 /// The most repetitions that may be demanded. The limit on backtracking does not count them.
-const MOST_REPETITIONS: u32 = 1000;
+const MAX_REPETITIONS: u32 = 1000;
 
 type Translated<T = String> = Result<T, PatternError>;
 
@@ -220,7 +220,7 @@ impl Parser<'_> {
         } else {
             (u32::from(c == '+'), c.to_string())
         };
-        if least > MOST_REPETITIONS {
+        if least > MAX_REPETITIONS {
             return Err(self.unsupported(from));
         }
         if matches!(self.peek(), Some('?' | '+')) {

@@ -1,10 +1,10 @@
 //! A small HTTP/1.1 server with optional TLS. It enforces limits and timeouts, and passes requests
 //! to a [`Handler`].
 //!
-//! Each connection has a thread. There are at most [`MOST_CONNECTIONS`], fewer when file
+//! Each connection has a thread. There are at most [`MAX_CONNECTIONS`], fewer when file
 //! descriptors are scarce; at the limit, a new connection evicts the slowest one. Request headers
-//! must arrive within `HEAD_TIME`, and bodies have a minimum transfer rate. If a thread cannot be
-//! spawned, the accepting thread serves the request, so that health probes still work.
+//! must arrive within `HEAD_TIMEOUT`, and bodies have a minimum transfer rate. If a thread cannot
+//! be spawned, the accepting thread serves the request, so that health probes still work.
 
 pub mod pause;
 mod places;
@@ -29,26 +29,26 @@ use oxkeeper_java_text::date::{Civil, MONTHS, WEEKDAYS};
 use oxkeeper_tls::{Certificate, Context, Phase, PortMode, Session};
 
 /// Operators, health checks and metrics need few connections.
-pub const MOST_CONNECTIONS: usize = 64;
+pub const MAX_CONNECTIONS: usize = 64;
 /// Maximum size of the request line and headers.
-const LONGEST_HEAD_BYTES: usize = 16 << 10;
+const MAX_HEAD_BYTES: usize = 16 << 10;
 /// Maximum number of request headers.
-const MOST_FIELDS: usize = 64;
+const MAX_HEADERS: usize = 64;
 /// Limit for the head of a request, from its first byte on.
-const HEAD_TIME: Duration = Duration::from_secs(10);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit for a body, unless the handler allows more.
-const BODY_TIME: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for sending a response, extended by the time its body takes at the minimum rate.
-const ANSWER_TIME: Duration = Duration::from_secs(60);
-const LEAST_BYTES_PER_SECOND: u64 = 64 << 10;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// If more than this remains of an unread body, the connection is closed instead of drained.
 const DRAINED_BYTES: usize = 64 << 10;
 /// Bytes of a file that are read and sent at once.
 const PIECE_BYTES: usize = 64 << 10;
 /// Requests on one connection.
-const MOST_REQUESTS: usize = 10_000;
+const MAX_REQUESTS: usize = 10_000;
 /// Idle limit for a connection without a thread of its own, since all others wait for it.
-const HURRIED_TIME: Duration = Duration::from_secs(1);
+const INLINE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request without its body.
 #[derive(Clone, Debug)]
@@ -202,7 +202,7 @@ pub fn serve(
             }
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let most = DescriptorSupply::at(&stream).most_strangers(MOST_CONNECTIONS);
+        let most = DescriptorSupply::at(&stream).most_strangers(MAX_CONNECTIONS);
         let place = places.take(&stream, peer, most);
         let connection = Arc::new(Connection {
             stream,
@@ -216,12 +216,12 @@ pub fn serve(
         let spawned = std::thread::Builder::new()
             .name("admin".to_owned())
             .stack_size(1 << 20)
-            .spawn(move || of_thread.serve(idle_time, MOST_REQUESTS));
+            .spawn(move || of_thread.serve(idle_time, MAX_REQUESTS));
         if let Err(error) = spawned {
             if let Some(more) = no_thread.allow() {
                 warn!("Cannot start an HTTP thread; serving requests one at a time: {error}{more}");
             }
-            connection.serve(idle_time.min(HURRIED_TIME), 1);
+            connection.serve(idle_time.min(INLINE_IDLE_TIMEOUT), 1);
         }
     }
 }
@@ -288,15 +288,14 @@ mod tests {
     /// Each row: what the slow clients send, and how many of them reach the handler.
     #[test]
     fn probes_are_answered_beside_any_crowd() {
-        let (all, body) =
-            (MOST_CONNECTIONS + 6, "HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n");
+        let (all, body) = (MAX_CONNECTIONS + 6, "HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n");
         for (request, handled) in [
             (String::new(), 0),
             ("GET /livez HT".to_owned(), 0),
             (format!("POST /ignores {body}"), all),
             (format!("POST /reads {body}"), all),
             ("GET /long HTTP/1.0\r\n\r\n".to_owned(), all),
-            ("GET /stuck HTTP/1.0\r\n\r\n".to_owned(), MOST_CONNECTIONS * 7 / 8),
+            ("GET /stuck HTTP/1.0\r\n\r\n".to_owned(), MAX_CONNECTIONS * 7 / 8),
         ] {
             let listener = bind(Some(Ipv4Addr::LOCALHOST.into()), 0).expect("a port");
             let address = listener.local_addr().expect("bound");
@@ -314,7 +313,7 @@ mod tests {
             for number in 0..all {
                 crowd.push(send(&request));
                 if number < handled {
-                    entries.recv_timeout(BODY_TIME).expect(&request);
+                    entries.recv_timeout(BODY_TIMEOUT).expect(&request);
                 }
             }
             for probe in ["/livez", "/readyz"] {

@@ -17,10 +17,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// What to do about a member's certificate that does not name its host.
-pub const MISFIT_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
-                                 3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
-                                 To accept any trusted certificate instead, set \
-                                 ssl.quorum.hostnameVerification=false";
+pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
+                                   3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
+                                   To accept any trusted certificate instead, set \
+                                   ssl.quorum.hostnameVerification=false";
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
@@ -41,11 +41,11 @@ pub fn member_files_text(my_id: i64) -> String {
 
 /// Grace period before a silent server, a late ACK or a missing leader is reported. Two ticks apply
 /// if that is longer.
-const PATIENCE_MS: u64 = 3_000;
+const GRACE_PERIOD_MS: u64 = 3_000;
 /// An election, fsync or event loop iteration that takes longer is critical.
 pub(super) const LONG_MS: u64 = 10_000;
 /// Maximum interval between the election notifications of a LOOKING server.
-const ASKS_AGAIN_MS: u64 = 70_000;
+const MAX_NOTIFICATION_INTERVAL_MS: u64 = 70_000;
 /// Time that a newly started server needs to connect to its peers.
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
@@ -53,12 +53,12 @@ const SYNCS_LAST_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
 /// Assumed maximum replication delay. A clock that is ahead by less cannot be detected.
-const LONGEST_WAY_MS: i64 = 10_000;
+const MAX_REPLICATION_DELAY_MS: i64 = 10_000;
 /// A transaction from the future by so much proves that the clocks differ.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
 /// More terms than this within the period mean that leaders do not last.
-const MOST_TERMS: usize = 3;
-const TERMS_PERIOD_MS: u64 = 900_000;
+const MAX_ELECTIONS: usize = 3;
+const ELECTION_WINDOW_MS: u64 = 900_000;
 
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
@@ -207,7 +207,7 @@ fn own_role(facts: &Facts) -> ShownRole {
 }
 
 fn patience_ms(facts: &Facts) -> u64 {
-    PATIENCE_MS.max(2 * facts.tick_ms)
+    GRACE_PERIOD_MS.max(2 * facts.tick_ms)
 }
 
 /// How long ago something was.
@@ -394,7 +394,7 @@ fn writes(facts: &Facts) -> Option<Draft> {
 
 fn reactors(facts: &Facts) -> Option<Draft> {
     let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.awake_since_ms)))
-        .filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
+        .filter(|turn_ms| *turn_ms > GRACE_PERIOD_MS)?;
     let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
     let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
                   the server if this persists";
@@ -493,7 +493,7 @@ fn clock(facts: &Facts) -> Option<Draft> {
         if ahead_ms < -CLOCK_TOLERANCE_MS {
             return Some(draft(format!("the clock is {} behind the leader's", seconds(ahead_ms))));
         }
-        if ahead_ms > LONGEST_WAY_MS {
+        if ahead_ms > MAX_REPLICATION_DELAY_MS {
             return Some(draft(format!(
                 "the clock is {} ahead of the leader's",
                 seconds(ahead_ms)
@@ -515,7 +515,7 @@ fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
         .filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
     let (&sid, _) = members.next()?;
     let draft =
-        Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), MISFIT_REMEDY);
+        Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), HOSTNAME_REMEDY);
     // The host does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
 }
@@ -526,14 +526,14 @@ fn terms(facts: &Facts) -> Option<Draft> {
         .terms_ms
         .iter()
         .copied()
-        .filter(|at_ms| age_ms(facts, *at_ms) < TERMS_PERIOD_MS)
+        .filter(|at_ms| age_ms(facts, *at_ms) < ELECTION_WINDOW_MS)
         .collect();
     let first_ms =
-        *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
+        *recent.first().filter(|_| recent.len() > MAX_ELECTIONS && facts.ensemble.is_some())?;
     let what = format!(
         "the leader has changed {} times in {} minutes",
         recent.len(),
-        TERMS_PERIOD_MS / 60_000
+        ELECTION_WINDOW_MS / 60_000
     );
     let remedy =
         "check the leader's host, disk and network; the logs give the reason for each election";
@@ -544,8 +544,10 @@ fn terms(facts: &Facts) -> Option<Draft> {
 fn absence(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> Draft {
     let (sid, address) = (member.sid, &member.address);
     let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
-    let asks =
-        ensemble.applicants.get(&sid).is_some_and(|one| age_ms(facts, one.last_ms) < ASKS_AGAIN_MS);
+    let asks = ensemble
+        .applicants
+        .get(&sid)
+        .is_some_and(|one| age_ms(facts, one.last_ms) < MAX_NOTIFICATION_INTERVAL_MS);
     if ensemble.role == Role::Leading && is_connected && asks {
         let what = format!("server {sid} is running but cannot join the ensemble");
         let remedy = "check that server's health for the cause and the fix";

@@ -19,7 +19,7 @@ struct Share {
 const WARNING: Share = Share { one_of: 6, longest: 90 * DAY };
 const CRITICAL: Share = Share { one_of: 50, longest: 7 * DAY };
 /// CAs publish the next CRL only shortly before it is due.
-const LIST_WARNING: Share = Share { one_of: 12, longest: 30 * DAY };
+const CRL_WARNING: Share = Share { one_of: 12, longest: 30 * DAY };
 
 /// What the handshakes of one kind of port depend on.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ fn of_dates(purpose: &str, lifetime: &Lifetime, now: i64) -> Option<Concern> {
     if part == Part::RevocationList {
         let (severity, state) = match now > ends {
             true => (Severity::Critical, "has expired"),
-            false if is_within(LIST_WARNING) => (Severity::Warning, "expires soon"),
+            false if is_within(CRL_WARNING) => (Severity::Warning, "expires soon"),
             false => return None,
         };
         let what =

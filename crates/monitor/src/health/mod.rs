@@ -12,7 +12,7 @@ mod text;
 mod units;
 
 pub use assess::{
-    MEMBER_FILES_REMEDY, MISFIT_REMEDY, Past, assess, member_files_text, misfit_text,
+    HOSTNAME_REMEDY, MEMBER_FILES_REMEDY, Past, assess, member_files_text, misfit_text,
 };
 pub use facts::{
     ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Limit, Repair, ServiceFacts, SyncFacts,

@@ -34,7 +34,7 @@ const SMALL: usize = 16;
 const KEYS_MAX: usize = 4096;
 /// Longer keys are not recorded either. A key stays when its znode is deleted, and each answer
 /// prints it several times.
-pub(super) const LONGEST_KEY_BYTES: usize = 512;
+pub(super) const MAX_KEY_BYTES: usize = 512;
 
 /// All metrics of one server. Clones share them.
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Shared {
 
     /// Returns whether a set with so many keys takes this new one.
     fn takes_key(&self, keys: usize, key: &str) -> bool {
-        let has_room = keys < KEYS_MAX && key.len() <= LONGEST_KEY_BYTES;
+        let has_room = keys < KEYS_MAX && key.len() <= MAX_KEY_BYTES;
         if !has_room && !self.has_left_out_key.load(Relaxed) {
             self.has_left_out_key.store(true, Relaxed);
         }
@@ -93,7 +93,7 @@ impl Shared {
         if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
             log::warn!(
                 "Metrics *_per_namespace are incomplete: they cover at most {KEYS_MAX} top-level \
-                 znodes, with names of up to {LONGEST_KEY_BYTES} bytes. Move the others under a \
+                 znodes, with names of up to {MAX_KEY_BYTES} bytes. Move the others under a \
                  common parent"
             );
         }
@@ -634,7 +634,7 @@ mod tests {
     fn keys_of_a_set_are_bounded() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        let long = [LONGEST_KEY_BYTES + 1, LONGEST_KEY_BYTES].map(|bytes| "x".repeat(bytes));
+        let long = [MAX_KEY_BYTES + 1, MAX_KEY_BYTES].map(|bytes| "x".repeat(bytes));
         for key in long.iter().cloned().chain((0..KEYS_MAX + 10).map(|key| key.to_string())) {
             recorder.observe_for(SummarySet::WritePerNamespace, &key, 1);
             metrics.count_for(CounterSet::QuotaExceededErrorPerNamespace, &key, 1);

@@ -83,7 +83,7 @@ impl GaugeValues {
 
     /// Sets the gauge of a key, unless that is too long for the name of a metric.
     pub fn set_for(&mut self, set: GaugeSet, key: &str, value: i64) -> &mut Self {
-        if key.len() <= super::registry::LONGEST_KEY_BYTES {
+        if key.len() <= super::registry::MAX_KEY_BYTES {
             self.sets[set.index()].insert(key.to_owned(), value);
         }
         self

@@ -15,7 +15,7 @@ use crate::sessions::SessionTracker;
 use log::info;
 use oxkeeper_proto::{SessionId, mutant};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::lease::LEAST_ANSWER_MS;
+use oxkeeper_zab::lease::MIN_ANSWER_MS;
 use oxkeeper_zab::{Peer, Sid};
 use std::collections::VecDeque;
 
@@ -45,7 +45,7 @@ pub(super) struct Expiry {
 impl Expiry {
     /// Returns the latest deadline at which sessions may expire (`no-expiry-without-quorum`).
     fn horizon_ms(&self) -> u64 {
-        self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + LEAST_ANSWER_MS)
+        self.confirmed_ms.map_or(u64::MAX, |confirmed_ms| confirmed_ms + MIN_ANSWER_MS)
     }
 
     /// Touches up to `slice` reported sessions. Returns their number.
@@ -79,7 +79,7 @@ impl Expiry {
         let before_ms = self.confirmed_ms.unwrap_or(base_ms);
         // A revoked lease has the base 0.
         self.confirmed_ms = Some(before_ms.max(base_ms));
-        if base_ms >= before_ms + LEAST_ANSWER_MS {
+        if base_ms >= before_ms + MIN_ANSWER_MS {
             tracker.restart_displaced(before_ms..now.mono_ms);
         }
     }

@@ -32,11 +32,11 @@ use oxkeeper_zab::{DiskStep, ElectionCause, Tenure};
 use std::collections::BTreeMap;
 
 /// Maximum size, including auth identities, of a request that is resent after a leader crash.
-const MOST_HANDED_ON_BYTES: usize = 64 << 10;
+const MAX_RESENT_BYTES: usize = 64 << 10;
 /// How long clients wait after a reload while no leader or election quorum is reachable. It is
 /// longer than usual because the new process must first resolve names, connect to its peers and
 /// authenticate.
-const RELOADED_PATIENCE_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
+const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
@@ -112,7 +112,7 @@ impl Core {
     pub(super) fn keep_reloaded(&mut self, tenure: Tenure) {
         self.keeping.is_reloaded = true;
         self.keeping.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
-        self.keeping.patience_ms = RELOADED_PATIENCE_MS;
+        self.keeping.patience_ms = RELOAD_ISOLATION_TIMEOUT_MS;
         self.keeping.epoch = tenure.epoch;
         self.keeping.committed = self.zab.last_committed();
     }
@@ -597,7 +597,7 @@ impl Core {
                 (true, was_handed_on)
             }
             Some(ElectionCause::Silence) => (!was_handed_on, true),
-            _ => (!was_handed_on && entry.bytes() <= MOST_HANDED_ON_BYTES, true),
+            _ => (!was_handed_on && entry.bytes() <= MAX_RESENT_BYTES, true),
         };
         debug_assert!(is_suspect || !was_handed_on, "handed-on-once: a failed leader is forgotten");
         let held = match entry.awaits {

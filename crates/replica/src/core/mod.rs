@@ -152,7 +152,7 @@ impl Core {
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
-            slices: Slices::USUAL,
+            slices: Slices::DEFAULT,
             turns: Turns::default(),
             clock: SessionClock::default(),
             work: 0,
@@ -172,8 +172,8 @@ impl Core {
         self.checks_eagerly = on;
     }
 
-    /// Replaces [`Slices::USUAL`]. With small slices, the short writes of a test exercise the code
-    /// for heavy ones.
+    /// Replaces [`Slices::DEFAULT`]. With small slices, the short writes of a test exercise the
+    /// code for heavy ones.
     pub fn set_slices(&mut self, slices: Slices) {
         self.slices = slices;
     }

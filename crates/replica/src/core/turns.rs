@@ -41,7 +41,7 @@ pub struct Slices {
 
 impl Slices {
     /// The production values.
-    pub const USUAL: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
+    pub const DEFAULT: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
 }
 
 /// Length of the shortest part of a `multi`, bytes.

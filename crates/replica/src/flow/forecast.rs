@@ -10,7 +10,7 @@ use oxkeeper_tree::Tree;
 /// The assumed size of a reply that is too expensive to estimate.
 const UNKNOWN_BYTES: usize = 1 << 30;
 /// A longer multiRead is not decoded for a forecast.
-const LONGEST_DECODED_BYTES: usize = 16 << 10;
+const MAX_DECODED_BYTES: usize = 16 << 10;
 
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
 /// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
@@ -123,7 +123,7 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
 
 /// Returns about how long the reply to a read is.
 pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
-    let is_costly = body.len() > LONGEST_DECODED_BYTES && Payload::of(op) == Payload::Parts;
+    let is_costly = body.len() > MAX_DECODED_BYTES && Payload::of(op) == Payload::Parts;
     if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
 }
 

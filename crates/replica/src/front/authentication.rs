@@ -8,7 +8,7 @@ use crate::java_address::JavaAddress;
 use crate::request::ConnId;
 use log::{error, info, warn};
 use oxkeeper_auth::{
-    AuthOutcome, Identity, LONGEST_IDENTITY_BYTES, MOST_IDENTITIES, MOST_IDENTITY_BYTES, Mechanism,
+    AuthOutcome, Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, Mechanism,
     MechanismStep, add_identity,
 };
 use oxkeeper_proto::records::{AuthPacket, GetSaslRequest, ReplyHeader, SetSaslResponse};
@@ -126,8 +126,8 @@ impl Front {
                 if let Some(more) = self.gates.identities.pass(context.now.mono_ms) {
                     warn!(
                         "Closing the connection of session {session} from {peer}: auth identity \
-                         limit exceeded ({MOST_IDENTITIES} identities per connection, \
-                         {LONGEST_IDENTITY_BYTES} bytes each, {MOST_IDENTITY_BYTES} bytes in \
+                         limit exceeded ({MAX_IDENTITIES} identities per connection, \
+                         {MAX_IDENTITY_BYTES} bytes each, {MAX_TOTAL_IDENTITY_BYTES} bytes in \
                          total). Use fewer or shorter identities, or several connections{more}"
                     );
                 }

@@ -19,9 +19,9 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 /// Runs that are open at a time. A change has events for the node and for its parent.
-const MOST_OPEN: usize = 4;
+const MAX_OPEN: usize = 4;
 /// A run ends at this length, so that a slow client holds little that it has received already.
-const LONGEST_RUN_BYTES: usize = 256 << 10;
+const MAX_RUN_BYTES: usize = 256 << 10;
 /// The mean and the minimum length of a chunk.
 const CHUNK_BYTES: usize = 8 << 10;
 const MIN_CHUNK_BYTES: usize = 1 << 10;
@@ -68,7 +68,7 @@ impl Front {
         };
         let at = self.runs.open.iter().position(fits).unwrap_or_else(|| {
             self.end_runs(|others| have_common(others, &watchers), outlets);
-            if self.runs.open.len() == MOST_OPEN {
+            if self.runs.open.len() == MAX_OPEN {
                 self.end_run(0, outlets);
             }
             let (frames, sizes) =
@@ -83,7 +83,7 @@ impl Front {
         run.sizes = Sizes { last, min: run.sizes.min.min(last), max: run.sizes.max.max(last) };
         run.count += 1;
         let hash = Seeded::default().hash_one((zxid, path)) as usize;
-        let is_full = run.frames.len() >= LONGEST_RUN_BYTES;
+        let is_full = run.frames.len() >= MAX_RUN_BYTES;
         if is_full || hash % CHUNK_BYTES < last {
             run.has_cut = true;
             if is_full || run.watchers.len() <= CROWD || hash % CROWD_CHUNK_BYTES < last {

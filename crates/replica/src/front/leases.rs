@@ -16,7 +16,7 @@ use oxkeeper_proto::mutant;
 use oxkeeper_proto::records::ConnectRequest;
 use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::lease::{self, LEAST_ANSWER_MS, Lease, Outage, UNLIMITED};
+use oxkeeper_zab::lease::{self, Lease, MIN_ANSWER_MS, Outage, UNLIMITED};
 use std::sync::Arc;
 
 /// Polling interval for a stale lease.
@@ -172,7 +172,7 @@ impl Front {
         view.base_ms =
             if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
         let age_ms = view.age_ms(now);
-        let is_stale = age_ms >= LEAST_ANSWER_MS;
+        let is_stale = age_ms >= MIN_ANSWER_MS;
         view.outage =
             view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
         // The renewal follows a round trip after the leader is heard again, or after a pause of
@@ -185,11 +185,11 @@ impl Front {
             + if is_stale {
                 STALE_INTERVAL_MS
             } else {
-                FRESH_INTERVAL_MS.min(LEAST_ANSWER_MS - age_ms)
+                FRESH_INTERVAL_MS.min(MIN_ANSWER_MS - age_ms)
             };
         if !std::mem::replace(&mut view.was_stale, is_stale)
             && !is_stale
-            && lapse_ms < LEAST_ANSWER_MS
+            && lapse_ms < MIN_ANSWER_MS
         {
             return;
         }

@@ -11,7 +11,7 @@ use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId};
 
 /// Bound on the frames that wait for the server to take them.
-const MOST_NOTED: usize = 16;
+const MAX_NOTED: usize = 16;
 
 /// A request or a reply that is nearly too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Front {
     ) {
         let connection = &self.connections[slot as usize];
         let (peer, session) = (connection.peer, connection.session);
-        if self.stats.long_frames.len() < MOST_NOTED {
+        if self.stats.long_frames.len() < MAX_NOTED {
             self.stats.long_frames.push(LongFrame { is_request, op, path, bytes, peer, session });
         }
     }

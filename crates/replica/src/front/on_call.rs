@@ -10,7 +10,7 @@ use crate::inbox::{Answered, FrontShared, Item};
 use crate::request::{ConnId, Identities, Now};
 use core::net::SocketAddr;
 use oxkeeper_auth::Identity;
-use oxkeeper_proto::inquiry::{LONGEST_BYTES, MARK};
+use oxkeeper_proto::inquiry::{MARK, MAX_BYTES};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::BTreeMap;
 
@@ -105,7 +105,7 @@ impl Front {
             text: text.to_vec(),
             xid,
         };
-        let error = if text.len() > LONGEST_BYTES {
+        let error = if text.len() > MAX_BYTES {
             ErrorCode::BAD_ARGUMENTS
         } else if !self.on_call.desk.as_ref().is_some_and(|desk| desk(inquiry())) {
             ErrorCode::THROTTLED_OP

@@ -27,7 +27,7 @@ const REQUEST_HEADER_BYTES: usize = 8;
 const WATCHES_PART_BYTES: usize = 32 << 10;
 /// A very long SetWatches is split into larger parts, at least this fraction of the remainder,
 /// since each split moves the rest.
-const MOST_WATCHES_PARTS: usize = 32;
+const MAX_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
 #[derive(Clone, Copy)]
@@ -314,7 +314,7 @@ impl Front {
                 break;
             };
             let (out, arrived_ms) = (outlets.out(slot), read.received_ms);
-            let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MOST_WATCHES_PARTS);
+            let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
                 && let Some(part) = cut_watches(read.op, &mut read.body, part_bytes)
             {

@@ -8,7 +8,7 @@ use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_proto::{OpCode, SessionId};
 
 /// Longer paths are truncated.
-const LONGEST_PATH_CHARS: usize = 256;
+const MAX_PATH_CHARS: usize = 256;
 
 /// The slowest request since the metrics were last updated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Front {
         forecast::operations(op, request, |_, part| {
             if path.is_empty() {
                 // The path is unchecked, and a line break in it would forge a line of the log.
-                let start: String = part.chars().take(LONGEST_PATH_CHARS).collect();
+                let start: String = part.chars().take(MAX_PATH_CHARS).collect();
                 path = Escaped::new(start, Notation::Placeholder('?')).to_string();
             }
         });

@@ -13,7 +13,7 @@ use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
 /// Clients admitted per batch, so that a reconnect storm does not delay connected ones.
-const LET_IN_AT_ONCE: usize = 64;
+const ADMIT_BATCH: usize = 64;
 /// How long clients wait for the throttle before they are looked at again, milliseconds.
 const THROTTLED_MS: u64 = 10;
 
@@ -119,7 +119,7 @@ impl Front {
                 outlets.close(id.slot);
             }
             count += 1;
-            if count == LET_IN_AT_ONCE {
+            if count == ADMIT_BATCH {
                 unpoisoned(self.shared.inbox.lock()).items.push(Item::LetIn);
                 return;
             }

@@ -19,7 +19,7 @@ const NS_PER_S: u64 = 1000 * NS_PER_MS;
 const BURST_NS: u64 = NS_PER_S;
 /// The maximum debt of a bucket. Requests that pass early to keep their sessions alive would
 /// otherwise delay the rule's clients long after the load has ended.
-const MOST_DEBT_NS: u64 = 10 * NS_PER_S;
+const MAX_DEBT_NS: u64 = 10 * NS_PER_S;
 
 /// Whom or what a rule covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl Limit {
                 // A rule that only counts keeps no debt, since nothing would pay it off. Its count
                 // is then that of the requests above the rate.
                 (!only_counts || debt_ns < NS_PER_MS)
-                    .then(|| now_ns + ahead_ns.min(BURST_NS + MOST_DEBT_NS))
+                    .then(|| now_ns + ahead_ns.min(BURST_NS + MAX_DEBT_NS))
             });
             wait_ms = wait_ms.max(debt_ns / NS_PER_MS);
         }

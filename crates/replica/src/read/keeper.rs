@@ -186,7 +186,7 @@ impl<'a> Reading<'a> {
         out: &mut Vec<u8>,
     ) -> Result<(), Refused> {
         let listed_bytes = self.tree.listed_bytes(node.id());
-        if listed_bytes > frame::LONGEST_BYTES {
+        if listed_bytes > frame::MAX_BYTES {
             self.excess = Some(Excess::Frame);
             return Err(ErrorCode::MARSHALLING_ERROR.into());
         }

@@ -17,7 +17,7 @@ use oxkeeper_zab::Tenure;
 pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"OXRELOAD";
 /// Upper bound on timestamps. No clock reaches it, and sums of such values do not overflow.
-const LATEST_MS: u64 = 1 << 60;
+const MAX_TIME_MS: u64 = 1 << 60;
 
 /// Returns whether this release reads a version.
 pub fn understands(version: u32) -> bool {
@@ -394,11 +394,11 @@ impl<'a> Decoder<'a> {
     }
 
     fn time(&mut self) -> Decoded<u64> {
-        Some(self.u64()?).filter(|ms| *ms <= LATEST_MS).ok_or(FormatError::Invalid("time"))
+        Some(self.u64()?).filter(|ms| *ms <= MAX_TIME_MS).ok_or(FormatError::Invalid("time"))
     }
 
     fn time_or_never(&mut self) -> Decoded<u64> {
-        let is_valid = |ms: &u64| *ms <= LATEST_MS || *ms == u64::MAX;
+        let is_valid = |ms: &u64| *ms <= MAX_TIME_MS || *ms == u64::MAX;
         Some(self.u64()?).filter(is_valid).ok_or(FormatError::Invalid("time"))
     }
 

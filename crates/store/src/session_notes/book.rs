@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 /// The most notes of one session that are returned. The newest ones count.
-const MOST_NOTES: usize = 10_000;
+const MAX_NOTES: usize = 10_000;
 
 /// Files of notes in memory. A line is decoded only when its session is asked for.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ impl Book {
             let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
             Some((Note::decode(line)?, file as usize))
         };
-        let entries = &self.index[from.max(to.saturating_sub(MOST_NOTES))..to];
+        let entries = &self.index[from.max(to.saturating_sub(MAX_NOTES))..to];
         let mut notes: Vec<(Note, usize)> = Vec::new();
         let mut found: Vec<_> = entries.iter().filter_map(decode).collect();
         found.sort_by_key(|(note, _)| note.time_ms);

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// The most bytes of the sections behind the body, also with a digest in text form (version 1).
-const LONGEST_TAIL_BYTES: usize = 1024;
+const MAX_TAIL_BYTES: usize = 1024;
 /// The size of a reader's chunk. At most four are in flight.
 const CHUNK_BYTES: usize = 512 << 10;
 /// The number of decoded pieces that wait for their reader.
@@ -23,7 +23,7 @@ const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
 /// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
 /// The longest block of any writer. Java's are 32 KiB.
-const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
+const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
 fn ended() -> io::Error {
     damaged("the snapshot is truncated")
@@ -211,7 +211,7 @@ impl SnapshotReader {
     pub fn finish(mut self) -> io::Result<SnapshotEnd> {
         let sum = self.sum();
         let mut tail = Vec::new();
-        (&mut self).take(LONGEST_TAIL_BYTES as u64).read_to_end(&mut tail)?;
+        (&mut self).take(MAX_TAIL_BYTES as u64).read_to_end(&mut tail)?;
         read_tail(sum, &tail)
             .map_err(|reason| damaged(format!("the snapshot is corrupt: {reason}")))
     }
@@ -324,7 +324,7 @@ impl<R: BufRead> SnappyReader<R> {
                 continue;
             }
             let length = u32::from_be_bytes(length) as usize;
-            if length > LONGEST_SNAPPY_BLOCK_BYTES {
+            if length > MAX_SNAPPY_BLOCK_BYTES {
                 return Err(damaged(format!(
                     "compressed snappy block is too large: {length} bytes"
                 )));
@@ -332,7 +332,7 @@ impl<R: BufRead> SnappyReader<R> {
             self.packed.resize(length, 0);
             self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
             let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
-            if unpacked > LONGEST_SNAPPY_BLOCK_BYTES {
+            if unpacked > MAX_SNAPPY_BLOCK_BYTES {
                 return Err(damaged(format!(
                     "uncompressed snappy block is too large: {unpacked} bytes"
                 )));

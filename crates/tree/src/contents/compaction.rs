@@ -5,7 +5,7 @@ use super::{ALLOCATED, ALONE, Contents, NULL, PAGE_BYTES, place, size_bytes};
 use bytes::BytesMut;
 
 /// A block with fewer pages in use is given up. It has room for twice as many.
-const LEAST_PAGES_IN_BLOCK: usize = 256;
+const MIN_PAGES_IN_BLOCK: usize = 256;
 
 impl Contents {
     /// Moves a content to the page that is being filled, if its own is less than half full. Returns
@@ -39,7 +39,7 @@ impl Contents {
                 inside.push(number);
             }
         }
-        if inside.len() < LEAST_PAGES_IN_BLOCK {
+        if inside.len() < MIN_PAGES_IN_BLOCK {
             for number in inside {
                 let mut alone = BytesMut::with_capacity(PAGE_BYTES);
                 alone.extend_from_slice(&self.bytes[number]);

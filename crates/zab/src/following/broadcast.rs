@@ -6,14 +6,14 @@ use crate::config::Config;
 use crate::output::{ClientEvent, Output};
 use crate::packet::{self, Heartbeat, Packet, PacketKind};
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of, epoch_zxid};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of, epoch_zxid};
 use bytes::Buf;
 use log::warn;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
 
 /// With a ZooKeeper leader, this many consecutive digest mismatches with the same difference prove
 /// that the tree has diverged.
-const PROOF: u32 = 3;
+const MISMATCH_THRESHOLD: u32 = 3;
 
 impl Following {
     /// Handles a packet after UPTODATE.
@@ -74,7 +74,7 @@ impl Following {
         let heartbeat = Heartbeat::decode(packet.data.as_deref());
         if let Some(successor) = heartbeat.and_then(|heartbeat| heartbeat.successor) {
             shared.successor = Some(successor);
-            return Err(HANDED_OVER);
+            return Err(LEADERSHIP_TRANSFERRED);
         }
         if let Some(terms) = heartbeat {
             self.take_terms(now_ms, shared, terms);
@@ -226,8 +226,8 @@ impl Following {
 
     /// Requests a snapshot after a digest mismatch, at most once per leader: if digests still
     /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
-    /// digests, even consecutively, but each is off by a different amount. With them, [`PROOF`]
-    /// equal differences in a row are required.
+    /// digests, even consecutively, but each is off by a different amount. With them,
+    /// [`MISMATCH_THRESHOLD`] equal differences in a row are required.
     pub(super) fn diverged(
         &mut self,
         shared: &mut Shared,
@@ -238,7 +238,7 @@ impl Following {
             self.suspect.filter(|(suspect, same, _)| suspect.next() == zxid && *same == by);
         let times = before.map_or(1, |(.., times)| times + 1);
         self.suspect = Some((zxid, by, times));
-        let is_proven = self.is_upstream_ours || times >= PROOF;
+        let is_proven = self.is_upstream_ours || times >= MISMATCH_THRESHOLD;
         if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use crate::learner::{Learner, Stage};
 use crate::output::{ClientEvent, Output, PeerStep};
 use crate::packet::{Packet, PacketKind, RequestData};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of};
 use bytes::Bytes;
 use oxkeeper_proto::ZooKeeperVersion::V3_4;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
@@ -33,7 +33,7 @@ impl Leading {
         // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
         // a follower. The request goes to the successor instead.
         if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
-            return Err(HANDED_OVER);
+            return Err(LEADERSHIP_TRANSFERRED);
         }
         // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
         let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;

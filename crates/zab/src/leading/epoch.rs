@@ -18,7 +18,7 @@ const MAX_EPOCH: i64 = i32::MAX as i64;
 
 /// The size of `first_links` from which only members are added. A server outside the configuration
 /// can claim any server id, so the map would otherwise grow without bound.
-const MOST_FIRST_LINKS: usize = 1024;
+const MAX_FIRST_LINKS: usize = 1024;
 
 impl Leading {
     /// Handles a learner's first packet.
@@ -39,7 +39,7 @@ impl Leading {
         // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
         let is_remembered = shared.config.members.contains_key(&learner.sid)
             || self.first_links.contains_key(&learner.sid)
-            || learner.is_ours && self.first_links.len() < MOST_FIRST_LINKS;
+            || learner.is_ours && self.first_links.len() < MAX_FIRST_LINKS;
         if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }

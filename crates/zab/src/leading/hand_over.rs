@@ -13,7 +13,7 @@ use crate::learner::{Learner, Stage};
 use crate::packet::{Heartbeat, Packet, PacketKind};
 use crate::probe::Probe;
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, Reason, Shared};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
 use log::{info, warn};
 use oxkeeper_proto::mutant;
 
@@ -24,11 +24,11 @@ const SURVEY_MS: u64 = 1500;
 /// remains.
 const TRUST_MS: u64 = 1200;
 /// How long it then waits for its last commits, milliseconds.
-const LIMIT_MS: u64 = 1000;
+const DRAIN_TIMEOUT_MS: u64 = 1000;
 /// The round trips of a survey with TLS and SASL, which add to its limit.
 const SURVEY_ROUND_TRIPS: u64 = 8;
 /// How long the leader waits for the notified followers to disconnect.
-const GOODBYE_MS: u64 = 200;
+const DISCONNECT_TIMEOUT_MS: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -104,7 +104,7 @@ impl Leading {
             "Starting leadership transfer with {} outstanding proposals",
             shared.history.outstanding()
         );
-        let round_trip_ms = shared.vitals.lock().round_trip_ms().min(LIMIT_MS / 2);
+        let round_trip_ms = shared.vitals.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
         let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
         self.hand_over = Some(Box::new(HandOver {
@@ -155,7 +155,7 @@ impl Leading {
         hand_over.survey.prober.close(shared);
         if hand_over.step == Step::Announced || hand_over.departure != Departure::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
-            return Err(HANDED_OVER);
+            return Err(LEADERSHIP_TRANSFERRED);
         }
         warn!(
             "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
@@ -189,7 +189,7 @@ impl Leading {
         let is_hopeless =
             now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
         if it.step == Step::Surveying && (!fit.is_empty() || (must_leave && is_hopeless)) {
-            (it.step, it.deadline_ms) = (Step::Draining, now_ms + LIMIT_MS);
+            (it.step, it.deadline_ms) = (Step::Draining, now_ms + DRAIN_TIMEOUT_MS);
         }
         // `handed-over-complete`: wait until every proposal is committed, so that its client has
         // the answer before the links close.
@@ -202,7 +202,7 @@ impl Leading {
             };
             info!("Transferring leadership to server {successor}; last committed zxid is {last}");
             self.announce(shared, successor);
-            (it.step, it.deadline_ms) = (Step::Announced, now_ms + GOODBYE_MS);
+            (it.step, it.deadline_ms) = (Step::Announced, now_ms + DISCONNECT_TIMEOUT_MS);
         }
         now_ms < it.deadline_ms
     }

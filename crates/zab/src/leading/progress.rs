@@ -11,12 +11,12 @@ use oxkeeper_proto::Zxid;
 
 /// The shortest time without progress that counts as a stall, milliseconds. It is the default of
 /// `fsync.warningthresholdms`.
-const LEAST_STALL_MS: u64 = 1000;
+const MIN_STALL_MS: u64 = 1000;
 
 /// Returns how long work may wait without any progress until it counts as stalled, milliseconds.
 #[must_use]
 pub fn stall_ms(tick_ms: u64) -> u64 {
-    tick_ms.max(LEAST_STALL_MS)
+    tick_ms.max(MIN_STALL_MS)
 }
 
 /// Counts the rounds for which work has waited at one position.

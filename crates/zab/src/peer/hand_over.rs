@@ -6,7 +6,7 @@ use log::info;
 
 /// How long a named successor waits until a quorum has connected, milliseconds. Then there is an
 /// election after all. A follower tries the successor's second address after one second.
-pub(super) const PATIENCE_MS: u64 = 1500;
+pub(super) const SUCCESSOR_TIMEOUT_MS: u64 = 1500;
 
 impl Peer {
     /// Whether this leader is about to name its successor, or has done so. Requests that need a

@@ -5,7 +5,7 @@
 
 use super::{Peer, State};
 use crate::history::Lookup;
-use crate::lease::{LEAST_ANSWER_MS, UNLIMITED};
+use crate::lease::{MIN_ANSWER_MS, UNLIMITED};
 use bytes::Bytes;
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 
@@ -28,7 +28,7 @@ pub struct Tenure {
 impl Tenure {
     /// Returns whether every client may be answered at this time, whatever its timeout.
     pub fn is_fresh(&self, now_ms: u64) -> bool {
-        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < LEAST_ANSWER_MS
+        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < MIN_ANSWER_MS
     }
 }
 

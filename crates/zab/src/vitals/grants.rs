@@ -21,7 +21,7 @@ use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Limits `holders` and `former`. It equals the maximum number of learner connections.
-const MOST_HOLDERS: usize = 1024;
+const MAX_HOLDERS: usize = 1024;
 
 pub(super) struct Grants {
     pub epoch: i64,
@@ -79,8 +79,8 @@ impl Grants {
     /// would keep the sessions from ever expiring.
     pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
         let is_carried = self.learners.contains(&via)
-            && (via == to || now_ms < self.granted_ms(via) + lease::LEAST_ANSWER_MS);
-        if !is_carried || (self.holders.len() >= MOST_HOLDERS && !self.holders.contains_key(&to)) {
+            && (via == to || now_ms < self.granted_ms(via) + lease::MIN_ANSWER_MS);
+        if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
             return false;
         }
         // An observer behind an observer master drops its clients during an election, so there is
@@ -91,7 +91,7 @@ impl Grants {
             ..Holder::default()
         });
         if holder.since_ms != since_ms {
-            if self.former.len() >= MOST_HOLDERS {
+            if self.former.len() >= MAX_HOLDERS {
                 self.former.pop_front();
             }
             self.former.push_back(*holder);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The most steps for each stage.
-const PATIENCE: usize = 300;
+const TIMEOUT_STEPS: usize = 300;
 
 /// A client with stuck requests.
 pub(super) struct Errand {
@@ -64,7 +64,7 @@ impl Cluster {
         };
         self.break_line(client);
         self.errand =
-            Some(Errand { client, host, stage, until_step: self.report.steps + PATIENCE });
+            Some(Errand { client, host, stage, until_step: self.report.steps + TIMEOUT_STEPS });
     }
 
     fn serves(&self, host: usize) -> bool {

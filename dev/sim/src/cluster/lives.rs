@@ -75,7 +75,7 @@ impl Cluster {
 
     pub(super) fn start(&mut self, host: usize) {
         let seed = self.scenario.seed;
-        for _ in 0..MOST_FAILED_STARTS {
+        for _ in 0..MAX_FAILED_STARTS {
             if std::mem::take(&mut self.hosts[host].is_bare) {
                 (self.hosts[host].is_lost, self.hosts[host].is_odd) = (true, true);
                 self.oracle.exchanged(host);

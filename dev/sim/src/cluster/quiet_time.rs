@@ -13,7 +13,7 @@ const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
 const CALM_MS: u64 = 61_000;
 /// The longest pause that must elect nobody.
-const LONGEST_PAUSE_MS: u64 = 500;
+const MAX_PAUSE_MS: u64 = 500;
 /// How long one bad link is watched, if syncLimit permits.
 const BAD_LINK_MS: u64 = 3000;
 /// A silent leader has a successor by then: 700 ms of silence, and an election.
@@ -22,7 +22,7 @@ pub(super) const SILENCE_BOUND_MS: u64 = 1500;
 const HAND_OVER_BOUND_MS: u64 = 500;
 /// A hand-over may take so many steps of a run in which members seldom work.
 const HAND_OVER_STEPS: usize = 2000;
-const MOST_TURNS: usize = 400;
+const MAX_TURNS: usize = 400;
 
 /// What is observed in one run.
 #[derive(Clone, Copy, Debug)]
@@ -122,7 +122,7 @@ impl Cluster {
         match experiment {
             Experiment::Pause => {
                 let host = chance.below(self.hosts.len() as u64) as usize;
-                self.pause(host, chance.below(LONGEST_PAUSE_MS + 1));
+                self.pause(host, chance.below(MAX_PAUSE_MS + 1));
                 self.work_for(2 * SILENCE_BOUND_MS, INTERVAL_MS)?;
                 self.assert_unchanged(&before, "a short pause");
             }
@@ -325,7 +325,7 @@ impl Cluster {
             return Ok(());
         }
         self.end_pause(host);
-        for _ in 0..MOST_TURNS {
+        for _ in 0..MAX_TURNS {
             self.deliver_election(host);
             self.deliver_packets(host);
             let now = self.local_now(host);

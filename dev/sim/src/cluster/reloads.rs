@@ -15,7 +15,7 @@ use oxkeeper_zab::Departure;
 /// The mean number of steps between two reloads.
 const STEPS_BETWEEN: u64 = 100;
 /// A member that has not come to rest in so many steps goes on.
-const PATIENCE_STEPS: usize = 300;
+const TIMEOUT_STEPS: usize = 300;
 /// In the quiet time a member hands over, comes to rest and rejoins within this time each.
 const QUIET_BOUND_MS: u64 = 1000;
 
@@ -113,7 +113,7 @@ impl Cluster {
     }
 
     fn begin_reload(&mut self, host: usize) {
-        let until_step = self.report.steps + PATIENCE_STEPS;
+        let until_step = self.report.steps + TIMEOUT_STEPS;
         if let Host { member: Some(member), reload: reload @ None, .. } = &mut self.hosts[host] {
             trace!("{host}: comes to rest");
             member.reactors().quiesce(true);

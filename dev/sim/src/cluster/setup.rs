@@ -24,7 +24,7 @@ fn draw_options(
         keep_clients_ms: 0,
         silence_ms: 700,
         clickhouse_enabled: false,
-        slices: Slices::USUAL,
+        slices: Slices::DEFAULT,
         strain: None,
     };
     if random.one_in(6) {

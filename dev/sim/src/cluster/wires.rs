@@ -152,7 +152,7 @@ impl Cluster {
             }
             let store = if is_leader { None } else { store.as_deref() };
             failed |= link.readers[side]
-                .feed(&piece, LONGEST, store, |arrival| arrivals.push(arrival))
+                .feed(&piece, MAX_PACKET_BYTES, store, |arrival| arrivals.push(arrival))
                 .is_err();
         }
         if !link.open[side] {

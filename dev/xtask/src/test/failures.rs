@@ -1,8 +1,8 @@
 //! What the failed tests of a step have printed, for the end of a long run's output.
 
 /// Lines that are kept of a test, and characters of a line.
-const MOST_LINES: usize = 40;
-const MOST_CHARACTERS: usize = 400;
+const MAX_LINES: usize = 40;
+const MAX_CHARACTERS: usize = 400;
 
 /// Returns what the failed tests of a step have printed. If it names none, because the step is no
 /// test or was killed, returns its last lines.
@@ -12,8 +12,8 @@ pub fn in_output(output: &str) -> String {
 }
 
 fn last_of(lines: &[&str]) -> String {
-    let last = lines[lines.len().saturating_sub(MOST_LINES)..].iter();
-    last.flat_map(|line| line.chars().take(MOST_CHARACTERS).chain(['\n'])).collect()
+    let last = lines[lines.len().saturating_sub(MAX_LINES)..].iter();
+    last.flat_map(|line| line.chars().take(MAX_CHARACTERS).chain(['\n'])).collect()
 }
 
 /// Returns the last lines that each failed test has printed.
@@ -53,7 +53,7 @@ mod tests {
         assert!(found.starts_with("---- one stdout ----\nline 1\n"), "{found}");
         assert!(found.contains("line 39\n\n---- two stdout ----\nxxx"), "{found}");
         assert!(
-            found.lines().all(|line| line.len() <= MOST_CHARACTERS) && !found.contains("failures:"),
+            found.lines().all(|line| line.len() <= MAX_CHARACTERS) && !found.contains("failures:"),
             "{found}"
         );
         assert_eq!(of_tests("test result: ok. 10 passed"), "");
@@ -62,6 +62,6 @@ mod tests {
     #[test]
     fn without_a_failed_test_the_last_lines_are_found() {
         let found = in_output(&format!("{}test hangs ... ", "line\n".repeat(100)));
-        assert!(found.lines().count() == MOST_LINES && found.ends_with("hangs ... \n"), "{found}");
+        assert!(found.lines().count() == MAX_LINES && found.ends_with("hangs ... \n"), "{found}");
     }
 }

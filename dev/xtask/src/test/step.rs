@@ -9,7 +9,7 @@ use crate::prerequisites::Need;
 
 /// Time limit of a step that names none. Limits only end what hangs, so each is several times what
 /// a slow machine needs.
-const USUAL_LIMIT_MINUTES: u64 = 45;
+const DEFAULT_LIMIT_MINUTES: u64 = 45;
 
 /// Lanes run at the same time. The steps of one lane run one after the other, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Step {
             command: command.iter().map(OsString::from).collect(),
             environment: Vec::new(),
             lane: Lane::Main,
-            limit: Duration::from_secs(USUAL_LIMIT_MINUTES * 60),
+            limit: Duration::from_secs(DEFAULT_LIMIT_MINUTES * 60),
             needs: Vec::new(),
             after: Vec::new(),
             is_alone: false,

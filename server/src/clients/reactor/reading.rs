@@ -14,7 +14,7 @@ use std::cell::Cell;
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// Minimum number of light connections to read per turn, so that writes are batched even on a slow
 /// machine.
-const LEAST_READ: usize = 16;
+const MIN_READ: usize = 16;
 /// Fixed cost of a write for CPU accounting, expressed in payload bytes.
 const WRITE_BYTES: u64 = 256;
 /// The xid and the operation.
@@ -31,7 +31,7 @@ impl Reactor {
             let until_us = self.stopwatch.now_us + READING_US[queue];
             let mut has_met_heavy = queue == 1;
             for served in 0..count {
-                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= LEAST_READ) {
+                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= MIN_READ) {
                     is_behind = true;
                     break;
                 }

@@ -11,13 +11,13 @@ pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
 /// Time per turn for new output, and again for queued output.
 const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.
-const LEAST_SENT: usize = 16;
+const MIN_SENT: usize = 16;
 /// Bytes that are sent on one connection before the next one.
 const SHARE_BYTES: usize = 1 << 20;
 /// Bytes to encrypt at a time; under memory pressure, one TLS record. Unlike plaintext, unsent
 /// ciphertext cannot be shared between connections.
 const SEALED_BYTES: usize = 256 << 10;
-const LEAST_SEALED_BYTES: usize = 16 << 10;
+const MIN_SEALED_BYTES: usize = 16 << 10;
 
 impl Reactor {
     /// Sends new output, and ends the connections that were waiting for that.
@@ -48,7 +48,7 @@ impl Reactor {
         if !self.outputs.dirty.is_empty() {
             self.send_new(now, front);
         }
-        while self.lingering.len() > MOST_LINGERING {
+        while self.lingering.len() > MAX_LINGERING {
             let Some(oldest) = self.lingering.pop_front() else { break };
             if self.find(oldest).is_some() {
                 self.close(front, oldest.slot);
@@ -72,7 +72,7 @@ impl Reactor {
             self.outputs.outlets[slot as usize].is_dirty = false;
             let Some(connection) = self.connections[slot as usize].as_deref() else { continue };
             let (is_blocked, pending) = (connection.is_blocked, self.outputs.pending_bytes(slot));
-            let has_time = at < LEAST_SENT || self.stopwatch.now_us < until_us;
+            let has_time = at < MIN_SENT || self.stopwatch.now_us < until_us;
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
             } else if is_blocked {
@@ -148,7 +148,7 @@ impl Reactor {
         let at_once = match (connection.stream.is_protected(), front.flow().pressure()) {
             (false, _) => SHARE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
-            (true, _) => LEAST_SEALED_BYTES,
+            (true, _) => MIN_SEALED_BYTES,
         };
         if front.flow().pressure() >= Pressure::High
             && (connection.is_blocked || pending >= LONG_OUTPUT_BYTES)

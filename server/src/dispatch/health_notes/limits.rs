@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 /// How long a large request or response stays reported.
-const FRAME_LASTS_MS: u64 = 600_000;
+const FRAME_RETENTION_MS: u64 = 600_000;
 /// Limit on remembered frames. The shortest one makes room for another.
-const MOST_FRAMES: usize = 32;
+const MAX_FRAMES: usize = 32;
 
 /// Usage of operating system resources.
 #[derive(Clone, Default)]
@@ -40,7 +40,7 @@ impl LimitNotes {
     /// Returns the long frames of the last minutes, the longest first.
     pub fn long_frames(&self, now_ms: u64) -> Vec<LongFrame> {
         let mut frames = unpoisoned(self.frames.lock());
-        frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_LASTS_MS);
+        frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_RETENTION_MS);
         frames.iter().map(|(frame, _)| frame.clone()).collect()
     }
 
@@ -53,7 +53,7 @@ impl LimitNotes {
             });
             let at = frames.partition_point(|(old, _)| old.bytes > new.bytes);
             frames.insert(at, (new, now_ms));
-            frames.truncate(MOST_FRAMES);
+            frames.truncate(MAX_FRAMES);
         }
     }
 }

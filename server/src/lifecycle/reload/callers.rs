@@ -21,7 +21,7 @@ const GREETING: &str = "ready for SIGUSR2\n";
 /// Prefix of the result line that names the binary. The command parses it, also across versions.
 const RUNNING: &str = "The server runs ";
 /// Limit on the callers that wait. A new one replaces the oldest.
-const MOST_WAITING: usize = 32;
+const MAX_WAITING: usize = 32;
 /// Pause after a failed accept or call.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -139,7 +139,7 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
         }
         let mut waiting = unpoisoned(waiting.lock());
         waiting.retain(|caller| oxkeeper_net::peek(caller, &mut [0]).is_some());
-        if waiting.len() >= MOST_WAITING {
+        if waiting.len() >= MAX_WAITING {
             waiting.remove(0);
         }
         if stream.write_all(GREETING.as_bytes()).is_ok() {

@@ -32,7 +32,7 @@ const MARK: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
 const LIMIT: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(2);
-const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
 
@@ -94,8 +94,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     }
     let status = ended.map_err(|what| what.map_or(Refusal::Stopped, broken))?;
     let mut bytes = Vec::new();
-    let _ =
-        output.rewind().and_then(|()| output.take(LONGEST_OUTPUT_BYTES).read_to_end(&mut bytes));
+    let _ = output.rewind().and_then(|()| output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes));
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
         Verdict::Refusal(refusal) => refusal,
         Verdict::Earlier => Refusal::Restart(format!(
@@ -129,7 +128,7 @@ fn wait(
                 LIMIT.as_secs()
             )));
         }
-        if output.metadata().is_ok_and(|file| file.len() > LONGEST_OUTPUT_BYTES) {
+        if output.metadata().is_ok_and(|file| file.len() > MAX_OUTPUT_BYTES) {
             return Err(Some("printed too much output during the pre-reload check".to_owned()));
         }
         std::thread::sleep(INTERVAL);

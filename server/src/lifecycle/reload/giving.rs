@@ -44,16 +44,16 @@ const INTERVAL: Duration = Duration::from_millis(1);
 /// other, and the alternative is a restart.
 const ROUNDS: usize = 3;
 /// Limit for a thread that should answer at once.
-const THREAD_LIMIT: Duration = Duration::from_secs(10);
+const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
-const ENSEMBLE_LIMIT: Duration = Duration::from_secs(3);
+const ENSEMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for SASL exchanges and four-letter commands. Only new connections wait meanwhile.
-const LOGINS_LIMIT: Duration = Duration::from_secs(2);
+const SASL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for HTTP requests and busy TLS clients, which may never become idle.
-const STRAGGLERS_LIMIT: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long all clients wait for connections that would otherwise be closed.
-const COURTESY: Duration = Duration::from_millis(100);
+const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Minimum and maximum wait for outstanding requests. Within this range, the wait is whatever the
 /// session timeouts allow beyond the estimated pause.
 const QUIESCING_MS: (u64, u64) = (200, 3000);
@@ -190,7 +190,7 @@ impl Running {
         };
         self.tasks.iter().for_each(push);
         self.tasks.iter().try_fold(Unfinished::default(), |all, _| {
-            Some(all.and(reports.recv_timeout(THREAD_LIMIT).ok()?))
+            Some(all.and(reports.recv_timeout(THREAD_TIMEOUT).ok()?))
         })
     }
 
@@ -209,18 +209,18 @@ impl Running {
                 || services.config.read_only_mode_enabled
                 || self.tolerance().is_none()
         };
-        wait_until(orders, (ENSEMBLE_LIMIT, 10 * INTERVAL), is_settled).map(drop)
+        wait_until(orders, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
     }
 
     /// Refuses a pause that would be too long. Returns how long requests in flight may take.
     fn weigh_pause(&self, orders: &mut Orders) -> Result<Duration, Refusal> {
         let dispatcher = &self.dispatcher;
         // Another member may be in its own reload.
-        let has_spare = wait_until(orders, (ENSEMBLE_LIMIT, ENSEMBLE_INTERVAL), || {
+        let has_spare = wait_until(orders, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
             !dispatcher.services.status.get().is_serving() || !self.on_call.does_quorum_need_me()
         })?;
         let backlog =
-            PausedWriter::wait_for(dispatcher, THREAD_LIMIT).ok_or_else(stuck_log)?.backlog;
+            PausedWriter::wait_for(dispatcher, THREAD_TIMEOUT).ok_or_else(stuck_log)?.backlog;
         let mut load = Load::of(&dispatcher.tree(), backlog);
         for reactor in &dispatcher.reactors {
             load.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
@@ -266,7 +266,7 @@ impl Running {
             return Ok(());
         }
         info!("Reload: transferring leadership");
-        let limits = (ENSEMBLE_LIMIT, INTERVAL);
+        let limits = (ENSEMBLE_TIMEOUT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
         if !wait_until(orders, limits, || hand_over::ask(dispatcher, Wish::Follow))? {
             if !status().leads_ensemble() {
@@ -287,7 +287,7 @@ impl Running {
             status().is_serving() && !status().leads_ensemble()
         };
         if !wait_until(orders, limits, follows)? {
-            let limit_s = ENSEMBLE_LIMIT.as_secs();
+            let limit_s = ENSEMBLE_TIMEOUT.as_secs();
             let reason = format!("the leadership transfer timed out after {limit_s} s");
             return Err(Refusal::Busy(reason));
         }
@@ -329,8 +329,8 @@ impl Rest<'_> {
             let left = self.step(ReloadStep::Settle)?;
             let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
             let limit = match () {
-                () if left.logins || left.words => LOGINS_LIMIT,
-                () if left.tls || has_handshakes || !self.http.is_quiet() => STRAGGLERS_LIMIT,
+                () if left.logins || left.words => SASL_TIMEOUT,
+                () if left.tls || has_handshakes || !self.http.is_quiet() => DRAIN_TIMEOUT,
                 () => Duration::ZERO,
             };
             if begun.elapsed() >= limit {
@@ -397,7 +397,7 @@ impl Exec<'_> {
                 was_asked = true;
                 hand_over::ask(&server.dispatcher, Wish::Follow);
             }
-            if !(left.requests || left.words || left.tls) || begun.elapsed() >= COURTESY {
+            if !(left.requests || left.words || left.tls) || begun.elapsed() >= GRACE_PERIOD {
                 let busy = self.attempt(paused_ms, limit, before, orders)?;
                 if begun.elapsed() >= limit {
                     return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));

@@ -21,8 +21,8 @@ const START_MS: u64 = 50;
 /// Finding the leader, and catching up with it.
 const JOINING_MS: u64 = 100;
 /// A startup with a lower baseline cost is too short for calibration.
-const LEAST_TELLING_NS: u64 = 50_000_000;
-const LEAST_PERCENT: u64 = 50;
+const MIN_CALIBRATION_NS: u64 = 50_000_000;
+const MIN_PERCENT: u64 = 50;
 
 /// What a new binary has to load.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,11 +73,11 @@ impl Speed {
 
     fn after(load: &Load, took: Duration) -> Self {
         match load.usual_ns() {
-            ..LEAST_TELLING_NS => Self(100),
+            ..MIN_CALIBRATION_NS => Self(100),
             usual_ns => {
                 // The fixed startup cost must not scale with the tree.
                 let took = took.saturating_sub(Duration::from_millis(START_MS));
-                Self((took.as_nanos() as u64 * 100 / usual_ns).max(LEAST_PERCENT))
+                Self((took.as_nanos() as u64 * 100 / usual_ns).max(MIN_PERCENT))
             }
         }
     }

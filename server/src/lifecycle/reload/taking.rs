@@ -50,7 +50,7 @@ const BACKLOG_LIMIT: Duration = Duration::from_secs(2);
 /// reload 90 s.
 const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
 /// Limit on the input that is discarded before a connection is closed.
-const MOST_DISCARDED_BYTES: u64 = 4 << 20;
+const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
 /// The inherited state and descriptors, held until the tree is loaded.
 pub struct Heritage {
@@ -369,7 +369,7 @@ impl Taken {
         }
         for (socket, ..) in closed {
             // Unread input would cause a reset.
-            let _ = io::copy(&mut socket.take(MOST_DISCARDED_BYTES), &mut io::sink());
+            let _ = io::copy(&mut socket.take(MAX_DISCARDED_BYTES), &mut io::sink());
         }
         callers::tell(callers, &outcome);
     }

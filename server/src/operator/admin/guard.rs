@@ -19,8 +19,8 @@ pub type Refusal = (u16, &'static str);
 
 const EVERY_PERMISSION: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
-const NO_LOGIN: Refusal = (401, "Auth info is missing for the command");
-const WRONG_LOGIN: Refusal = (401, "Not authenticated");
+const AUTH_MISSING: Refusal = (401, "Auth info is missing for the command");
+const AUTH_FAILED: Refusal = (401, "Not authenticated");
 const NOT_PERMITTED: Refusal = (403, "Not authorized");
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
@@ -101,11 +101,11 @@ pub fn caller(attached: &Attached, request: &Request) -> Result<Vec<Identity>, R
 /// # Errors
 /// As in Java.
 pub fn admit_to_command(attached: &Attached, request: &Request) -> Result<(), Refusal> {
-    let proof = request.field("authorization").ok_or(NO_LOGIN)?;
+    let proof = request.field("authorization").ok_or(AUTH_MISSING)?;
     // Java takes no blank in the credentials.
     let ids = login(attached, request, proof)
         .filter(|_| proof.matches(' ').count() < 2)
-        .ok_or(WRONG_LOGIN)?;
+        .ok_or(AUTH_FAILED)?;
     let admin = attached.services.config.operator.admin.as_ref();
     let must_be_named = admin.is_some_and(|admin| admin.snapshot_requires_auth)
         && !ids.iter().any(|identity| &*identity.scheme == "super");
@@ -136,8 +136,8 @@ pub fn admit_with(
     ids: &mut Vec<Identity>,
     permissions: &[i32],
 ) -> Result<(), Refusal> {
-    let proof = request.field("authorization").ok_or(NO_LOGIN)?;
-    *ids = login(attached, request, proof).ok_or(WRONG_LOGIN)?;
+    let proof = request.field("authorization").ok_or(AUTH_MISSING)?;
+    *ids = login(attached, request, proof).ok_or(AUTH_FAILED)?;
     // HTTP has no SASL. Without this exception nobody could operate a server that demands it.
     if !ids.contains(&Identity::super_user()) {
         caller(attached, request)?;

@@ -18,7 +18,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::inbox::Item;
 use std::hash::{BuildHasher, RandomState};
 
-const LONGEST_BODY_BYTES: usize = 4096;
+const MAX_BODY_BYTES: usize = 4096;
 
 pub fn answer(
     config: &AdminConfig,
@@ -41,7 +41,7 @@ pub fn answer(
                 "this command is disabled: oxkeeper.admin.shedConnections.enabled=false",
             ));
         }
-        let percentage = percentage(&body.read_all(LONGEST_BODY_BYTES).unwrap_or_default())?;
+        let percentage = percentage(&body.read_all(MAX_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
         info!("Shed {count} connections ({percentage}%) at the request of {}", request.peer);
         Ok(Shed { connections_shed: count, percentage_requested: percentage })

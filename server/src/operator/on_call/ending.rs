@@ -31,13 +31,13 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 /// Limit on pending `endsession` requests per server.
-const MOST_ENDINGS: usize = 32;
+const MAX_ENDINGS: usize = 32;
 /// Interval for renewing the bans.
 const ROUND: Duration = Duration::from_millis(250);
 /// How long a ban lasts without renewal.
-const BAR_MS: u64 = 20_000;
+const BAN_MS: u64 = 20_000;
 /// An `endsession` is abandoned after two session timeouts plus this time.
-const PATIENCE_MS: u64 = 30_000;
+const GIVE_UP_MS: u64 = 30_000;
 
 type Answer = survey::Answer<DisconnectResponse>;
 
@@ -165,7 +165,7 @@ fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
 }
 
 fn bar_question(session: SessionId) -> Disconnect {
-    Disconnect { session: Some(Session(session)), bar_ms: Some(BAR_MS), ..Disconnect::default() }
+    Disconnect { session: Some(Session(session)), bar_ms: Some(BAN_MS), ..Disconnect::default() }
 }
 
 impl OnCall {
@@ -253,11 +253,11 @@ impl OnCall {
         if !self.dispatcher.services.status.get().is_serving() {
             return Err(Refusal::new(503, "This server has no leader: try another server."));
         }
-        if unpoisoned(self.endings.pending.lock()).len() >= MOST_ENDINGS {
+        if unpoisoned(self.endings.pending.lock()).len() >= MAX_ENDINGS {
             return Err(Refusal(
                 429,
                 format!(
-                    "Too many pending endsession requests (limit {MOST_ENDINGS}): try again later."
+                    "Too many pending endsession requests (limit {MAX_ENDINGS}): try again later."
                 ),
             ));
         }
@@ -284,7 +284,7 @@ impl OnCall {
                     "Disconnected session {session} at the request of {by}; it will be closed \
                      once its client has had time to notice"
                 );
-                let give_up_ms = now_ms + 2 * notice.timeout_ms + PATIENCE_MS;
+                let give_up_ms = now_ms + 2 * notice.timeout_ms + GIVE_UP_MS;
                 let ending = Ending { notice, by, give_up_ms };
                 unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
                 self.endings.thread.get().into_iter().for_each(Thread::unpark);

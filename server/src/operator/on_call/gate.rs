@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// The cooldown as a multiple of the preceding query's cost.
-const REST_FACTOR: u32 = 2;
+const COOLDOWN_FACTOR: u32 = 2;
 /// Limit on the callers at a gate. Each occupies a thread, and the AdminServer has few.
-const MOST_CALLERS: usize = 4;
+const MAX_CALLERS: usize = 4;
 /// A caller who would have to wait longer is refused.
-const LONGEST_WAIT: Duration = Duration::from_secs(8);
+const MAX_WAIT: Duration = Duration::from_secs(8);
 /// How often a waiting caller checks for shutdown.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Gate {
     /// The clock that measures the work.
@@ -49,18 +49,19 @@ impl Gate {
         is_stopping: impl Fn() -> bool,
         work: impl FnOnce() -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let latest = Instant::now() + LONGEST_WAIT;
-        let has_room = self.callers.fetch_add(1, Ordering::Relaxed) < MOST_CALLERS;
+        let latest = Instant::now() + MAX_WAIT;
+        let has_room = self.callers.fetch_add(1, Ordering::Relaxed) < MAX_CALLERS;
         let opens_at = has_room.then(|| unpoisoned(self.opens_at.lock()));
         let outcome = match opens_at.filter(|opens_at| **opens_at <= latest) {
             Some(mut opens_at) => {
                 while Instant::now() < *opens_at && !is_stopping() {
                     let left = opens_at.saturating_duration_since(Instant::now());
-                    std::thread::sleep(left.min(LOOK_INTERVAL));
+                    std::thread::sleep(left.min(POLL_INTERVAL));
                 }
                 let begun = self.read_clock();
                 let outcome = work();
-                *opens_at = Instant::now() + self.read_clock().saturating_sub(begun) * REST_FACTOR;
+                *opens_at =
+                    Instant::now() + self.read_clock().saturating_sub(begun) * COOLDOWN_FACTOR;
                 outcome
             }
             None => Err(Refusal::new(429, "Too many concurrent searches: try again in a moment.")),
@@ -88,12 +89,12 @@ mod tests {
             Ok((Instant::now(), begun.elapsed()))
         };
         let (ended, lasted) = gate.pass(|| false, work).expect("admitted");
-        assert!(*unpoisoned(gate.opens_at.lock()) >= ended + lasted * REST_FACTOR);
-        gate.callers.store(MOST_CALLERS, Ordering::Relaxed);
+        assert!(*unpoisoned(gate.opens_at.lock()) >= ended + lasted * COOLDOWN_FACTOR);
+        gate.callers.store(MAX_CALLERS, Ordering::Relaxed);
         assert_eq!(status(), 429);
         gate.callers.fetch_sub(1, Ordering::Relaxed);
         assert_eq!(status(), 200);
-        *unpoisoned(gate.opens_at.lock()) = Instant::now() + 100 * LONGEST_WAIT;
+        *unpoisoned(gate.opens_at.lock()) = Instant::now() + 100 * MAX_WAIT;
         assert_eq!(status(), 429);
     }
 }

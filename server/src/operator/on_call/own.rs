@@ -28,17 +28,17 @@ use std::net::SocketAddr;
 /// Connections that are examined under one lock of a front.
 const SLOTS_AT_ONCE: u32 = 1024;
 /// Limit on the watchers in an answer.
-pub const MOST_WATCHERS: usize = 1000;
+pub const MAX_WATCHERS: usize = 1000;
 /// Limits on a list of paths in an answer.
-const MOST_PATHS: usize = 500;
-const MOST_PATH_BYTES: usize = 128 << 10;
+const MAX_PATHS: usize = 500;
+const MAX_PATH_BYTES: usize = 128 << 10;
 /// Limit on the closed connections that an answer names.
-const MOST_NAMED: usize = 100;
+const MAX_NAMED: usize = 100;
 /// Number of connections to list for each load metric.
 const HEAVIEST: usize = 50;
 /// Limits on the identities that are shown of a connection.
-const MOST_IDENTITIES: usize = 4;
-const LONGEST_IDENTITY: usize = 128;
+const MAX_IDENTITIES: usize = 4;
+const MAX_IDENTITY_CHARS: usize = 128;
 
 /// A request, with the type of its response.
 pub trait Question: Clone {
@@ -136,18 +136,18 @@ fn address_of(info: &ConnectionInfo) -> SocketAddr {
 pub fn identity_texts(identities: &[Identity]) -> Vec<String> {
     let text = |identity: &Identity| match user_name(identity) {
         "" => identity.scheme.to_string(),
-        name => format!("{}:{}", identity.scheme, shortened(name, LONGEST_IDENTITY)),
+        name => format!("{}:{}", identity.scheme, shortened(name, MAX_IDENTITY_CHARS)),
     };
     let proven = identities.iter().filter(|identity| &*identity.scheme != "ip");
-    proven.take(MOST_IDENTITIES).map(text).collect()
+    proven.take(MAX_IDENTITIES).map(text).collect()
 }
 
 /// Limits a list of paths by count and total size.
 pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
     let mut bytes = 0;
-    paths.take(MOST_PATHS).take_while(move |path| {
+    paths.take(MAX_PATHS).take_while(move |path| {
         bytes += path.as_ref().len();
-        bytes <= MOST_PATH_BYTES
+        bytes <= MAX_PATH_BYTES
     })
 }
 
@@ -171,7 +171,7 @@ fn client(on_call: &OnCall, question: &Client) -> ClientResponse {
                     kinds: own.map(|(_, name)| (*name).to_owned()).collect(),
                 }
             };
-            let paths = some_paths(watches.some_paths_of(info.slot, MOST_PATHS));
+            let paths = some_paths(watches.some_paths_of(info.slot, MAX_PATHS));
             found = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });
@@ -228,7 +228,7 @@ fn lock(on_call: &OnCall, question: &Lock) -> LockResponse {
             for (table, mode, kind) in watched.kinds {
                 let (all, slots) = watches.watchers_of(watched.path, *table, *mode);
                 count += all;
-                let slots = slots.take(MOST_WATCHERS - found.len());
+                let slots = slots.take(MAX_WATCHERS - found.len());
                 let infos = slots.filter_map(|slot| front.connections_in(slot..slot + 1).next());
                 found.extend(infos.map(|info| (watched, *kind, info)));
             }
@@ -270,7 +270,7 @@ fn disconnect(on_call: &OnCall, question: &Disconnect) -> DisconnectResponse {
         if is_chosen(&info) && front.disconnect(info.slot) {
             reactor.wakeup.wake();
             (count, timeout_ms) = (count + 1, timeout_ms.max(info.timeout_ms));
-            named.extend((named.len() < MOST_NAMED).then_some(info));
+            named.extend((named.len() < MAX_NAMED).then_some(info));
         }
     });
     let is_local = |session| {

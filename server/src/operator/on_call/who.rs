@@ -5,7 +5,7 @@
 //! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
 //! queried znode and the one that the client owns or watches.
 
-use super::own::MOST_WATCHERS;
+use super::own::MAX_WATCHERS;
 use super::survey::{Answer, Survey};
 use super::{OnCall, Refusal, shortened};
 use crate::peers::questions::PART_BYTES;
@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::time::{Duration, Instant};
 
 /// Limit on the listed ephemerals.
-const MOST_LISTED: usize = 2000;
+const MAX_LISTED: usize = 2000;
 /// These limits make a query to the other servers fit into one message.
-const LONGEST_PATH_BYTES: usize = 4096;
-const LONGEST_NAME_BYTES: usize = 1024;
+const MAX_PATH_BYTES: usize = 4096;
+const MAX_NAME_BYTES: usize = 1024;
 /// Bytes per child in a query, in addition to its name.
 const ENTRY_BYTES: usize = 24;
 /// Limit for the pass over the children, which is enough for some millions.
@@ -66,7 +66,7 @@ impl Candidates {
         let is_ambiguous = owned.is_persistent() && !owned.ticket.is_unambiguous();
         let heap = if is_ambiguous { &mut self.ambiguous } else { &mut self.first };
         heap.push(owned);
-        if heap.len() > MOST_LISTED {
+        if heap.len() > MAX_LISTED {
             heap.pop();
         }
     }
@@ -76,7 +76,7 @@ impl Candidates {
             self.first.append(&mut self.ambiguous);
         }
         let mut sorted = self.first.into_sorted_vec();
-        sorted.truncate(MOST_LISTED);
+        sorted.truncate(MAX_LISTED);
         sorted
     }
 }
@@ -111,10 +111,9 @@ impl OnCall {
     /// # Errors
     /// The znode does not exist, the caller may not read it, or too many queries are running.
     pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
-        if path.len() > LONGEST_PATH_BYTES {
-            let text = format!(
-                "Path too long: the who command accepts at most {LONGEST_PATH_BYTES} bytes."
-            );
+        if path.len() > MAX_PATH_BYTES {
+            let text =
+                format!("Path too long: the who command accepts at most {MAX_PATH_BYTES} bytes.");
             return Err(Refusal(400, text));
         }
         path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
@@ -140,7 +139,7 @@ impl Caller<'_> {
             _ => return None,
         };
         let rank = ticket.rank(stat.as_ref().map_or(0, |stat| stat.czxid));
-        let (name, ctime) = (shortened(name, LONGEST_NAME_BYTES), stat.map(|stat| stat.ctime));
+        let (name, ctime) = (shortened(name, MAX_NAME_BYTES), stat.map(|stat| stat.ctime));
         Some(Owned { rank, name, ticket, owner, ctime, is_admin })
     }
 
@@ -216,7 +215,7 @@ impl Caller<'_> {
                 watch_count += answer.told.watch_count;
                 for told in &answer.told.watchers {
                     match self.watcher(answer, told, path, &lock, &children) {
-                        Some(watcher) if watchers.len() < 2 * MOST_WATCHERS => {
+                        Some(watcher) if watchers.len() < 2 * MAX_WATCHERS => {
                             watchers.push(watcher)
                         }
                         Some(_) => {}

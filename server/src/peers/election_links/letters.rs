@@ -14,7 +14,7 @@ const MAGIC: &[u8; 4] = b"oxqa";
 /// The head ends with zeros where a vote has its version and the length of its configuration.
 const HEAD_BYTES: usize = 44;
 /// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
-const MOST_UNSENT_BYTES: usize = 32 << 10;
+const MAX_UNSENT_BYTES: usize = 32 << 10;
 /// The minimum interval between connection attempts triggered by RPCs.
 const DIAL_MS: u64 = 1000;
 
@@ -97,8 +97,7 @@ impl ElectionLinks {
             return false;
         };
         let link = self.links.get_mut(&token);
-        let Some(link) = link.filter(|link| link.output.pending_bytes() <= MOST_UNSENT_BYTES)
-        else {
+        let Some(link) = link.filter(|link| link.output.pending_bytes() <= MAX_UNSENT_BYTES) else {
             return false;
         };
         link.output.frame(|out| letter.encode(out));

@@ -34,7 +34,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         (false, true) => OnExisting::Keep,
         (false, false) => OnExisting::KeepIfSame,
     };
-    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
+    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MAX_CHILDREN };
     let source = Source::validate(context, &arguments)?;
 
     let is_dry_run = arguments.has_switch("dry-run");

@@ -5,7 +5,7 @@
 //! evicts the waiting one that is furthest behind the minimum transfer rate. Fresh requests and
 //! transfers that keep that rate therefore outlast clients that stall or trickle.
 
-use super::LEAST_BYTES_PER_SECOND;
+use super::MIN_BYTES_PER_SECOND;
 use crate::seldom::Seldom;
 use log::warn;
 use oxkeeper_base::unpoisoned;
@@ -16,12 +16,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Waiting connections that are allowed regardless of how many are working.
-const LEAST_WAITING: usize = 4;
+const MIN_WAITING: usize = 4;
 /// Bound on the answers in memory, beyond which readers that are behind by [`STALLED`] are closed.
-const MOST_UNSENT_BYTES: usize = 256 << 20;
+const MAX_UNSENT_BYTES: usize = 256 << 20;
 const STALLED: Duration = Duration::from_secs(1);
 /// Limit for the thread of a replaced connection to give its descriptor back.
-const LEAVING_TIME: Duration = Duration::from_millis(100);
+const EVICTION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A request's priority for a handler slot.
 #[derive(Clone, Copy, Debug)]
@@ -119,14 +119,14 @@ impl Places {
         static REPLACED: Seldom = Seldom::new();
         let mut table = self.table();
         table.most = most;
-        let room = most.saturating_sub(table.count(State::Works)).max(LEAST_WAITING.min(most));
+        let room = most.saturating_sub(table.count(State::Works)).max(MIN_WAITING.min(most));
         let too_many = (table.count(State::Waits) + 1).saturating_sub(room);
         let mut replaced = None;
         if too_many > 0 {
             (0..too_many).for_each(|_| replaced = table.replace(|_| true));
             self.changed.notify_all();
             let is_leaving = |table: &mut Table| table.count(State::Replaced) > 0;
-            let waited = self.changed.wait_timeout_while(table, LEAVING_TIME, is_leaving);
+            let waited = self.changed.wait_timeout_while(table, EVICTION_TIMEOUT, is_leaving);
             table = unpoisoned(waited).0;
         }
         let number = table.next;
@@ -171,7 +171,7 @@ impl Place {
         (entry.paid_until, entry.answer_bytes) = (now, bytes);
         let is_stalled = |entry: &Entry| entry.answer_bytes > 0 && entry.paid_until + STALLED < now;
         let mut closed = None;
-        while table.entries.values().map(|e| e.answer_bytes).sum::<usize>() > MOST_UNSENT_BYTES
+        while table.entries.values().map(|e| e.answer_bytes).sum::<usize>() > MAX_UNSENT_BYTES
             && let Some(peer) = table.replace(is_stalled)
         {
             closed = Some(peer);
@@ -183,14 +183,14 @@ impl Place {
             warn!(
                 "Unread HTTP responses exceed {} MiB; closing the connection from {peer}. Make \
                  that client read its responses, or request smaller ones{more}",
-                MOST_UNSENT_BYTES >> 20
+                MAX_UNSENT_BYTES >> 20
             );
         }
     }
 
     /// Credits bytes that the client has sent or taken.
     pub(super) fn transferred(&self, bytes: usize) {
-        let worth = Duration::from_micros(bytes as u64 * 1_000_000 / LEAST_BYTES_PER_SECOND);
+        let worth = Duration::from_micros(bytes as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
         let mut table = self.places.table();
         let entry = self.entry(&mut table);
         entry.paid_until = (entry.paid_until + worth).min(Instant::now());
@@ -272,9 +272,9 @@ mod tests {
     fn stalled_readers_go_until_the_answers_fit() {
         let (all, _) = five();
         for place in &all[1..4] {
-            place.entry(&mut place.places.table()).answer_bytes = MOST_UNSENT_BYTES / 3;
+            place.entry(&mut place.places.table()).answer_bytes = MAX_UNSENT_BYTES / 3;
         }
-        all[4].begin_answer(MOST_UNSENT_BYTES / 2);
+        all[4].begin_answer(MAX_UNSENT_BYTES / 2);
         assert_eq!(replaced(&all), [1, 2]);
     }
 }

@@ -143,7 +143,7 @@ pub(super) fn converse(
             }
         }
         busy.get_or_insert_with(Busy::begin);
-        let head_time = if most_requests == 1 { wire.idle_time } else { HEAD_TIME };
+        let head_time = if most_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
         let head = match read_head(wire, *peer, Instant::now() + head_time) {
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
@@ -159,7 +159,7 @@ pub(super) fn converse(
             wire,
             framing: head.framing,
             expects_continue: head.expects_continue,
-            deadline: Instant::now() + BODY_TIME,
+            deadline: Instant::now() + BODY_TIMEOUT,
             patience: None,
             urgency: Some(urgency),
         };
@@ -212,7 +212,7 @@ fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result
                 head.request.certificate = wire.certificate();
                 return Ok(head);
             }
-            Ok(None) if wire.buffer.len() >= LONGEST_HEAD_BYTES => {
+            Ok(None) if wire.buffer.len() >= MAX_HEAD_BYTES => {
                 return Err(HeadError::Refused(431));
             }
             Ok(None) => {}
@@ -232,10 +232,10 @@ fn read_head(wire: &mut Wire<'_>, peer: SocketAddr, deadline: Instant) -> Result
 /// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
 /// refusal.
 fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
-    let mut fields = [httparse::EMPTY_HEADER; MOST_FIELDS];
+    let mut fields = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut parsed = httparse::Request::new(&mut fields);
     let length = match parsed.parse(bytes) {
-        Ok(httparse::Status::Complete(length)) if length <= LONGEST_HEAD_BYTES => length,
+        Ok(httparse::Status::Complete(length)) if length <= MAX_HEAD_BYTES => length,
         Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => {
             return Err(431);
         }
@@ -395,13 +395,13 @@ impl Body<'_, '_> {
 
     pub(super) fn line(&mut self) -> io::Result<Vec<u8>> {
         /// Reads a line: the size of a chunk or a trailing field.
-        const LONGEST_LINE_BYTES: usize = 4096;
+        const MAX_LINE_BYTES: usize = 4096;
         loop {
             if let Some(end) = self.wire.buffer.windows(2).position(|pair| pair == b"\r\n") {
                 let line = self.wire.buffer.drain(..end + 2).take(end).collect();
                 return Ok(line);
             }
-            if self.wire.buffer.len() > LONGEST_LINE_BYTES {
+            if self.wire.buffer.len() > MAX_LINE_BYTES {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             self.fill()?;
@@ -452,7 +452,7 @@ impl Body<'_, '_> {
         }
         // Trailing fields are ignored.
         self.patience = None;
-        for _ in 0..MOST_FIELDS {
+        for _ in 0..MAX_HEADERS {
             if self.line()?.is_empty() {
                 self.framing = Framing::Done;
                 return Ok(());
@@ -502,7 +502,7 @@ impl Read for Body<'_, '_> {
 }
 
 /// Security headers of every response. They disable MIME sniffing, framing, caching and referrers.
-const SAFE_FIELDS: &[(&str, &str)] = &[
+const SECURITY_HEADERS: &[(&str, &str)] = &[
     ("X-Content-Type-Options", "nosniff"),
     ("X-Frame-Options", "DENY"),
     ("Referrer-Policy", "no-referrer"),
@@ -535,7 +535,7 @@ pub(super) fn answer(
     for (name, value) in fields
         .iter()
         .map(|(name, value)| (*name, value.as_str()))
-        .chain(SAFE_FIELDS.iter().filter(|(name, _)| !given(name)).copied())
+        .chain(SECURITY_HEADERS.iter().filter(|(name, _)| !given(name)).copied())
     {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -549,7 +549,7 @@ pub(super) fn answer(
     }
     head.push_str("\r\n");
     let deadline =
-        Instant::now() + ANSWER_TIME + Duration::from_secs(length / LEAST_BYTES_PER_SECOND);
+        Instant::now() + RESPONSE_TIMEOUT + Duration::from_secs(length / MIN_BYTES_PER_SECOND);
     let mut head = head.into_bytes();
     match content {
         _ if is_head => wire.send(&head, deadline),

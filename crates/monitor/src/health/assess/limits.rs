@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 const WINDOW_MS: u64 = 900_000;
 const SAMPLE_INTERVAL_MS: u64 = 10_000;
 /// No rate is computed from a shorter time.
-const LEAST_SPAN_MS: u64 = 2_000;
+const MIN_SPAN_MS: u64 = 2_000;
 /// Longer subjects are cut off. A path can be as long as a request.
-const LONGEST_SUBJECT_CHARS: usize = 300;
+const MAX_SUBJECT_CHARS: usize = 300;
 
 /// Earlier samples of each usage that still exists: when, and how much.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl Trends {
             let (at_ms, used_then) = lowest?;
             let (span_ms, grown) = (now_ms.checked_sub(at_ms)?, usage.used.checked_sub(used_then)?);
             let left = usage.most.saturating_sub(usage.used);
-            (span_ms >= LEAST_SPAN_MS && grown > 0)
+            (span_ms >= MIN_SPAN_MS && grown > 0)
                 .then(|| (left as f64 / grown as f64 * span_ms as f64) as u64)
         };
         let headroom = |usage: &Usage| {
@@ -84,7 +84,7 @@ pub(super) fn finding(facts: &Facts, Headroom { usage, left_ms }: &Headroom) -> 
 
 fn what(usage: &Usage) -> String {
     let Usage { limit, used, most, .. } = *usage;
-    let name = match usage.subject.char_indices().nth(LONGEST_SUBJECT_CHARS) {
+    let name = match usage.subject.char_indices().nth(MAX_SUBJECT_CHARS) {
         _ if !usage.is_visible => "(name hidden; see the server log)".to_owned(),
         Some((end, _)) => format!("{}...", &usage.subject[..end]),
         None => usage.subject.clone(),

@@ -1,7 +1,7 @@
 //! Health checks for compatibility with older ZooKeeper versions: Java servers that cannot sync
 //! with this leader, and data that the version in `oxkeeper.compatibleWith` cannot read.
 
-use super::{ASKS_AGAIN_MS, Draft};
+use super::{Draft, MAX_NOTIFICATION_INTERVAL_MS};
 use crate::health::{EnsembleFacts, Facts, Kind, Severity};
 use oxkeeper_zab::{Role, Sid};
 
@@ -12,7 +12,7 @@ pub(super) fn incompatible_member(
     sid: Sid,
 ) -> Option<Draft> {
     let failures = ensemble.sync_failures.get(&sid)?;
-    let is_current = facts.now.mono_ms < failures.retry_ms()? + ASKS_AGAIN_MS
+    let is_current = facts.now.mono_ms < failures.retry_ms()? + MAX_NOTIFICATION_INTERVAL_MS
         && ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected)
         && (ensemble.role == Role::Leading || !facts.service.is_serving);
     let (program, version) = match failures.is_3_4 {

@@ -42,7 +42,7 @@ impl Drop for Cgroup {
     fn drop(&mut self) {
         let _ = fs::write(self.0.join("cgroup.kill"), "1");
         // The kernel refuses the removal until the last process has exited.
-        if let Err(error) = Wait::USUAL.poll(|| remove(&self.0)) {
+        if let Err(error) = Wait::DEFAULT.poll(|| remove(&self.0)) {
             eprintln!("cannot remove {}: {error}", self.0.display());
         }
     }

@@ -74,7 +74,7 @@ impl Sandbox {
         let process = PathBuf::from(format!("/proc/{}", child.id()));
         let namespace = |process: &Path| fs::read_link(process.join("ns/user")).ok();
         let has_unshared = || namespace(&process) != namespace(Path::new("/proc/self"));
-        if !Wait::USUAL.holds(|| has_unshared() || !child.is_running()) || !child.is_running() {
+        if !Wait::DEFAULT.holds(|| has_unshared() || !child.is_running()) || !child.is_running() {
             return Err("cannot create a user namespace".to_owned());
         }
         cgroup.add(child.id())?;

@@ -3,7 +3,7 @@
 //! `execve` with the sockets left open.
 
 use super::{
-    Before, COURTESY, Exec, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
+    Before, Exec, GRACE_PERIOD, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
 };
 use crate::clients::reactor::Reactor;
 use crate::disk::transaction_writer::PausedWriter;
@@ -72,7 +72,7 @@ impl Exec<'_> {
         // The thread that queued commits applies them without the core lock. Keep the wait short,
         // because connection deadlines are not enforced yet.
         let is_applied = || !dispatcher.has_unapplied();
-        if !wait_until(orders, (COURTESY, INTERVAL), is_applied)? {
+        if !wait_until(orders, (GRACE_PERIOD, INTERVAL), is_applied)? {
             return Ok(Busy::Work);
         }
         let (tree, now) = (dispatcher.tree(), clock::now());
@@ -212,7 +212,7 @@ impl Exec<'_> {
         let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
         let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
         let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
-        let names = args::FILES_OF_SCRIPTS.iter().chain([&args::FILE_OF_PACKAGES]);
+        let names = args::SCRIPT_ENV_FILES.iter().chain([&args::PACKAGE_ENV_FILE]);
         let paths = names.map(|name| zoo_cfg.with_file_name(name));
         let remark = |path: PathBuf| {
             format!("{} has changed since startup; applying it requires a restart", path.display())

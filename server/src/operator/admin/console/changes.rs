@@ -36,10 +36,10 @@ const LARGEST_ZNODES: usize = 4;
 /// Time budget for a page's diffs. The remaining changes are shown without one.
 const COMPARING_TIME: Duration = Duration::from_millis(500);
 /// Limits on the displayed part of a value, an ACL and a diff.
-const MOST_DATA_BYTES: usize = 16 << 10;
-const MOST_ACL_ENTRIES: usize = 20;
-const MOST_LINES: usize = 100;
-const LONGEST_LINE: usize = 500;
+const MAX_DATA_BYTES: usize = 16 << 10;
+const MAX_ACL_ENTRIES: usize = 20;
+const MAX_LINES: usize = 100;
+const MAX_LINE_CHARS: usize = 500;
 
 /// Answers with a page of changes, newest first.
 pub fn answer(
@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
 /// Returns the beginning of a value.
 fn data(data: &Data) -> api::Data {
     let Some(bytes) = data.bytes() else { return api::Data::default() };
-    let shown = &bytes[..bytes.len().min(MOST_DATA_BYTES)];
+    let shown = &bytes[..bytes.len().min(MAX_DATA_BYTES)];
     let (encoding, text) = match std::str::from_utf8(bytes) {
         Ok(_) => (Encoding::Text, shown.utf8_chunks().map(|chunk| chunk.valid()).collect()),
         Err(_) => (Encoding::Base64, STANDARD.encode(shown)),
@@ -305,12 +305,12 @@ fn data(data: &Data) -> api::Data {
 fn acl_texts(acl: &AclList) -> Vec<String> {
     let text = |entry: &AclEntry| {
         let identity = Identity::new(&entry.scheme, &entry.id);
-        let name = shortened(user_name(&identity), LONGEST_LINE);
+        let name = shortened(user_name(&identity), MAX_LINE_CHARS);
         let mask = if &*entry.scheme == "digest" { ":x" } else { "" };
         format!("{}:{name}{mask}:{}", entry.scheme, letters(entry.perms))
     };
-    let more = (acl.len() > MOST_ACL_ENTRIES).then(|| "...".to_owned());
-    acl.iter().take(MOST_ACL_ENTRIES).map(text).chain(more).collect()
+    let more = (acl.len() > MAX_ACL_ENTRIES).then(|| "...".to_owned());
+    acl.iter().take(MAX_ACL_ENTRIES).map(text).chain(more).collect()
 }
 
 /// Returns the first lines of a diff, each prefixed with its sign. `@` marks omitted lines.
@@ -322,8 +322,8 @@ fn line_texts(lines: &[Line<'_>]) -> Vec<String> {
             Line::Added(text) => ('+', *text),
             Line::Skipped => ('@', ""),
         };
-        format!("{sign}{}", shortened(text.strip_suffix('\n').unwrap_or(text), LONGEST_LINE))
+        format!("{sign}{}", shortened(text.strip_suffix('\n').unwrap_or(text), MAX_LINE_CHARS))
     };
-    let more = (lines.len() > MOST_LINES).then(|| "@".to_owned());
-    lines.iter().take(MOST_LINES).map(text).chain(more).collect()
+    let more = (lines.len() > MAX_LINES).then(|| "@".to_owned());
+    lines.iter().take(MAX_LINES).map(text).chain(more).collect()
 }

@@ -2,7 +2,7 @@
 //! plus leader changes and failed health checks.
 //!
 //! A background thread records it continuously, so it is available after an incident.
-//! [`MOST_SAMPLES`] and [`MOST_EVENTS`] bound its memory.
+//! [`MAX_SAMPLES`] and [`MAX_EVENTS`] bound its memory.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::health::{self, story_of_election};
@@ -18,12 +18,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// Polling interval for the health checks. Shorter incidents may be missed.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polls per metrics sample.
-const LOOKS_PER_SAMPLE: u32 = 5;
+const POLLS_PER_SAMPLE: u32 = 5;
 /// An hour of samples.
-const MOST_SAMPLES: usize = 720;
-const MOST_EVENTS: usize = 200;
+const MAX_SAMPLES: usize = 720;
+const MAX_EVENTS: usize = 200;
 
 /// Names of the numbers in a sample. Latencies are in milliseconds.
 const COLUMNS: [&str; 7] =
@@ -73,7 +73,7 @@ impl History {
         let (end, ended) = mpsc::channel();
         let run = move || {
             let mut recorder = Recorder::new(own, dispatcher);
-            while ended.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout)
+            while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
                 && recorder.look()
             {}
         };
@@ -97,7 +97,7 @@ impl History {
         };
         Timeline {
             columns: &COLUMNS,
-            interval_ms: (LOOK_INTERVAL * LOOKS_PER_SAMPLE).as_millis() as u64,
+            interval_ms: (POLL_INTERVAL * POLLS_PER_SAMPLE).as_millis() as u64,
             samples: records.samples.iter().filter(|one| one.at_ms > since_ms).map(row).collect(),
             events: records.events.iter().rev().map(incident).collect(),
         }
@@ -135,7 +135,7 @@ impl Records {
     }
 
     fn push(&mut self, event: Event) {
-        if self.events.len() == MOST_EVENTS {
+        if self.events.len() == MAX_EVENTS {
             self.events.pop_front();
         }
         self.events.push_back(event);
@@ -229,7 +229,7 @@ impl Recorder {
             }
             records.note_conditions(now.wall_ms, conditions);
         }
-        if self.looks.is_multiple_of(LOOKS_PER_SAMPLE) {
+        if self.looks.is_multiple_of(POLLS_PER_SAMPLE) {
             self.sample(&dispatcher.services.metrics, now.mono_ms, now.wall_ms);
         }
         self.looks = self.looks.wrapping_add(1);
@@ -253,7 +253,7 @@ impl Recorder {
         }
         // The first sample has no baseline.
         if self.looks > 0 {
-            if records.samples.len() == MOST_SAMPLES {
+            if records.samples.len() == MAX_SAMPLES {
                 records.samples.pop_front();
             }
             records.samples.push_back(Sample {
@@ -263,9 +263,9 @@ impl Recorder {
         }
         records.forget_before(
             wall_ms
-                - LOOK_INTERVAL.as_millis() as i64
-                    * i64::from(LOOKS_PER_SAMPLE)
-                    * MOST_SAMPLES as i64,
+                - POLL_INTERVAL.as_millis() as i64
+                    * i64::from(POLLS_PER_SAMPLE)
+                    * MAX_SAMPLES as i64,
         );
     }
 }
@@ -311,7 +311,7 @@ mod tests {
         for at_ms in 0..1000 {
             records.note_moment(at_ms, String::new());
         }
-        assert_eq!(records.events.len(), MOST_EVENTS);
+        assert_eq!(records.events.len(), MAX_EVENTS);
     }
 
     #[test]

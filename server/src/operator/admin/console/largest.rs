@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 /// Length of the lists.
 const LARGEST: usize = 20;
 /// Limit on the search, and the time for which its result is used.
-const MOST_SEARCHED: usize = 300_000;
-const SEARCH_LASTS: Duration = Duration::from_secs(60);
+const MAX_SEARCHED: usize = 300_000;
+const CACHE_TTL: Duration = Duration::from_secs(60);
 /// A znode is looked up by its path, which costs as much as copying this many paths.
 const VISIT_COST: usize = 4;
 
@@ -37,7 +37,7 @@ struct Found {
 /// may have changed since the search.
 pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
     let mut found = unpoisoned(attached.largest.0.lock());
-    if found.as_ref().is_none_or(|found| found.at.elapsed() > SEARCH_LASTS) {
+    if found.as_ref().is_none_or(|found| found.at.elapsed() > CACHE_TTL) {
         *found = Some(search(attached));
     }
     let found = found.as_ref().expect("made above");
@@ -47,7 +47,7 @@ pub fn answer(attached: &Attached, ids: &[Identity]) -> api::Largest {
     };
     api::Largest {
         searched: found.searched,
-        most: MOST_SEARCHED,
+        most: MAX_SEARCHED,
         is_whole: found.is_whole,
         by_data: visible(&found.by_data),
         by_children: visible(&found.by_children),
@@ -107,7 +107,7 @@ fn search(attached: &Attached) -> Found {
             else {
                 continue;
             };
-            if found.searched == MOST_SEARCHED {
+            if found.searched == MAX_SEARCHED {
                 found.is_whole = false;
                 return None;
             }

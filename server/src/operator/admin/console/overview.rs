@@ -19,10 +19,10 @@ use std::net::IpAddr;
 /// Limits on the lists in answers.
 const MAX_CONNECTIONS: usize = 500;
 const MAX_WATCHED_PATHS: usize = 200;
-const MOST_NAMESPACES: usize = 20;
-const MOST_BUSY_PATHS: usize = 20;
+const MAX_NAMESPACES: usize = 20;
+const MAX_BUSY_PATHS: usize = 20;
 /// Paths with less than this part of the requests of the busiest one are not listed.
-const LEAST_BUSY: f64 = 0.01;
+const MIN_REQUEST_SHARE: f64 = 0.01;
 
 pub fn overview(
     attached: &Attached,
@@ -47,11 +47,12 @@ pub fn overview(
     let reading = services.metrics.read();
     let quorum = attached.quorum();
     // Check the ACLs first, because `gather` takes locks of its own.
-    let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MOST_BUSY_PATHS);
+    let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MAX_BUSY_PATHS);
     let sees_all = passes_every_acl(&services.schemes, ids);
     let may_see = |path: &str| sees_all || guard::may_see_existing(attached, ids, path);
     busy_paths.retain(|busy| may_see(&busy.path));
-    let least = busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * LEAST_BUSY);
+    let least =
+        busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * MIN_REQUEST_SHARE);
     busy_paths.retain(|busy| busy.reads + busy.writes >= least);
     let busiest = busiest(&reading, may_see);
     // Both sizes are those of the same directory if there is only one.
@@ -171,7 +172,7 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> 
     let mut sorted: Vec<_> = names.into_iter().collect();
     sorted.sort_by_key(|(_, row)| Reverse(row.reads + row.writes));
     let rows = sorted.into_iter().map(|(name, row)| Namespace { path: format!("/{name}"), ..row });
-    rows.filter(|row| may_see(&row.path)).take(MOST_NAMESPACES).collect()
+    rows.filter(|row| may_see(&row.path)).take(MAX_NAMESPACES).collect()
 }
 
 pub fn watches(attached: &Attached, ids: &[Identity]) -> Watches {

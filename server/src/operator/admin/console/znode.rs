@@ -25,7 +25,7 @@ const PAGE: usize = 200;
 /// less than a millisecond.
 const PARTS_AT_ONCE: usize = 32;
 /// Longest data that is shown or written.
-const MOST_DATA_BYTES: usize = 64 << 10;
+const MAX_DATA_BYTES: usize = 64 << 10;
 
 /// A substring filter and pagination cursors for child names. An empty string means unset.
 struct Wanted<'a> {
@@ -124,7 +124,7 @@ pub fn show(attached: &Attached, ids: &[Identity], query: &NodeQuery) -> Result<
     let is_ephemeral = may_see_acl && matches!(node.owner_kind(), OwnerKind::Ephemeral(_));
     let child_count = if may_see_acl { node.child_count() } else { 0 };
     let data: Option<Vec<u8>> = may_read
-        .then(|| node.data().map(|data| data[..data.len().min(MOST_DATA_BYTES)].to_vec()))
+        .then(|| node.data().map(|data| data[..data.len().min(MAX_DATA_BYTES)].to_vec()))
         .flatten();
     let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
     let wanted = Wanted {
@@ -218,7 +218,7 @@ pub fn edit(
         Ok(version) => version,
         Err(_) => return refuse(400, "Invalid version: expected an integer."),
     };
-    let Ok(data) = body.read_all(MOST_DATA_BYTES) else {
+    let Ok(data) = body.read_all(MAX_DATA_BYTES) else {
         return refuse(413, "The request body is unreadable or larger than 64 KB.");
     };
     let parent = match path.rfind('/') {
