@@ -1,9 +1,9 @@
 //! `oxkeeper certs`: writes a CA, server and client certificates, and the configuration snippets
-//! that use them. [`authority`] generates the certificates.
+//! that use them. [`ca`] generates the certificates.
 
-mod authority;
+mod ca;
 
-use authority::{Authority, Holder, Role, SECONDS_PER_DAY};
+use ca::{Authority, Holder, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
 use oxkeeper_datadir::Failure;

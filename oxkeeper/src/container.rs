@@ -6,11 +6,11 @@
 //! that user. `zookeeper-env.sh` and `java.env` may contain only assignments.
 
 mod client_tls;
-mod protection;
+mod security_settings;
 mod variables;
 
 use crate::locate::{self, Destination};
-use crate::{ended, security, words};
+use crate::{ended, four_letter, security};
 use oxkeeper_config::{Outline, environment};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Properties;
@@ -105,7 +105,7 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
 
 fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
     // A zoo.cfg that was not made from the variables lacks these lines.
-    let lines = protection::login_lines(variable).into_iter();
+    let lines = security_settings::login_lines(variable).into_iter();
     let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
     login_of("Server {", variable).into_iter().chain(lines).collect()
 }
@@ -118,7 +118,7 @@ fn login_of(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
         |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [usual, spare] = jaas_files(variable);
-    let files = [Some(spare).filter(|_| protection::asks_for_logins(variable)), Some(usual)];
+    let files = [Some(spare).filter(|_| security_settings::asks_for_logins(variable)), Some(usual)];
     let file =
         files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
     Some(format!("{JAAS_OPTION}{}", file.display()))
@@ -135,8 +135,8 @@ fn names_jaas_file(variable: Variable<'_>) -> bool {
 fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
     let data = variable("ZOO_DATA_DIR").unwrap_or_else(|| "/data".to_owned());
     [
-        configuration_file(variable).with_file_name(protection::JAAS_FILE),
-        Path::new(&data).join(protection::JAAS_FILE),
+        configuration_file(variable).with_file_name(security_settings::JAAS_FILE),
+        Path::new(&data).join(security_settings::JAAS_FILE),
     ]
 }
 
@@ -150,8 +150,9 @@ fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Re
         return Ok(());
     }
     // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
-    let Some(jaas) =
-        protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))?
+    let Some(jaas) = security_settings::jaas(&|name| {
+        variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH")
+    })?
     else {
         return Ok(());
     };
@@ -190,13 +191,17 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     }
     let file = configuration_file(variable);
     if !file.exists() {
-        if let Some(jaas) = protection::jaas(variable)? {
-            write_once(&file.with_file_name(protection::JAAS_FILE), &jaas, is_server && is_root)?;
+        if let Some(jaas) = security_settings::jaas(variable)? {
+            write_once(
+                &file.with_file_name(security_settings::JAAS_FILE),
+                &jaas,
+                is_server && is_root,
+            )?;
         }
         let further =
             std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
-    } else if starts && protection::asks_for_logins(variable) {
+    } else if starts && security_settings::asks_for_logins(variable) {
         add_logins(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
@@ -246,7 +251,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
         fs::create_dir_all(directory).map_err(failed)?;
     }
     // Only the owner may read a file with passwords.
-    let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) {
+    let mode = if text.contains("password") || file.ends_with(security_settings::JAAS_FILE) {
         0o600
     } else {
         0o666
@@ -315,7 +320,7 @@ fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
     let mut arguments = log_options(&variable);
     arguments.extend(server_auth_options(&variable));
-    arguments.extend(protection::super_digest_option(zoo_cfg, &variable)?);
+    arguments.extend(security_settings::super_digest_option(zoo_cfg, &variable)?);
     arguments.push(zoo_cfg.display().to_string());
     Ok(oxkeeper_server::main_with(arguments, variable))
 }
@@ -377,8 +382,9 @@ fn status(file: &Path) -> Result<u8, Failure> {
     if is_secure {
         ask_with_own_certificates(&outline)?;
     }
-    let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS))
-        .unwrap_or_default();
+    let answer =
+        four_letter::ask(&host, port, "srvr", Duration::from_millis(four_letter::TIMEOUT_MS))
+            .unwrap_or_default();
     match oxkeeper_cli::srvr::Srvr(&answer).mode() {
         Some(mode) => {
             say!("Mode: {mode}");
@@ -400,9 +406,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let conf = directory.path().display().to_string();
         fs::write(directory.path().join("zoo.cfg"), "").unwrap();
-        fs::write(directory.path().join(protection::JAAS_FILE), "Server {};Client {};").unwrap();
+        fs::write(directory.path().join(security_settings::JAAS_FILE), "Server {};Client {};")
+            .unwrap();
         let in_image = |name: &str| name.ends_with("_DIR").then(|| conf.clone());
-        let option = format!("{JAAS_OPTION}{conf}/{}", protection::JAAS_FILE);
+        let option = format!("{JAAS_OPTION}{conf}/{}", security_settings::JAAS_FILE);
         for (line, variable, is_added) in [
             ("cli ls /".to_owned(), &in_image as Variable<'_>, true),
             (format!("preflight {conf}/zoo.cfg"), &in_image, true),

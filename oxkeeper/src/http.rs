@@ -3,7 +3,7 @@
 //! It speaks HTTP/1.1, because proxies such as Envoy reject 1.0. The body is streamed, and a body
 //! that ends before its announced length is an error.
 
-use crate::words;
+use crate::four_letter;
 use oxkeeper_datadir::Failure;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -38,7 +38,7 @@ impl Url {
             )));
         }
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (host, port) = words::address_or(authority, default_port)?;
+        let (host, port) = four_letter::address_or(authority, default_port)?;
         Ok(Self { is_https, host, port, path: path.trim_end_matches('/').to_owned() })
     }
 }
@@ -46,7 +46,7 @@ impl Url {
 /// Shows host and port.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&words::joined(&self.host, self.port))
+        f.write_str(&four_letter::joined(&self.host, self.port))
     }
 }
 

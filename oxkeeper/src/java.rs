@@ -2,7 +2,7 @@
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
 use crate::calendar::Local;
-use crate::{ended, output, words};
+use crate::{ended, four_letter, output};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_config::jvm;
 use oxkeeper_datadir::txnlog::{self, Recovery};
@@ -40,7 +40,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         return Some(oxkeeper_cli::main(words, &version::full()));
     }
     if class == "client.FourLetterWordMain" {
-        return Some(ended(words::java(&arguments[..at], &arguments[at + 1..])));
+        return Some(ended(four_letter::java(&arguments[..at], &arguments[at + 1..])));
     }
     if class == "server.auth.DigestAuthenticationProvider" {
         let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";

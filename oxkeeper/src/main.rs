@@ -17,17 +17,18 @@ macro_rules! say {
     }};
 }
 
+mod bench;
 mod calendar;
 mod certs;
 mod commands;
 mod container;
 mod download;
 mod dry_run;
+mod four_letter;
 mod harness;
 mod history;
 mod http;
 mod java;
-mod load;
 mod locate;
 mod manual;
 mod members;
@@ -37,7 +38,6 @@ mod security;
 mod status;
 mod wait_voters;
 mod when;
-mod words;
 
 use oxkeeper_config::jvm;
 use oxkeeper_datadir::Failure;

@@ -1,21 +1,21 @@
 //! The ensemble checks of `oxkeeper preflight`: whether it is safe to start or replace one server.
-//! They cover versions, roles, follower sync, quorum and configuration differences. [`survey`]
+//! They cover versions, roles, follower sync, quorum and configuration differences. [`probe`]
 //! queries the running servers.
 
 mod comparison;
-pub mod survey;
+pub mod probe;
 
+use crate::four_letter;
 use crate::preflight::Report;
 use crate::preflight::release::Release;
-use crate::words;
 use comparison::Difference;
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, Member, Sid};
+use probe::{Seen, Silence};
 use std::collections::BTreeMap;
-use survey::{Seen, Silence};
 
 /// Metrics in `mntr` that show the use of a feature, and the option that enables it.
 const TRACES: &[(&str, &str)] = &[
@@ -38,7 +38,7 @@ pub fn check(
     let port = |sid: Sid| client_port(&ensemble.config, sid, own_port);
     let answers: Answers = std::thread::scope(|scope| {
         let asked: Vec<_> = (ensemble.config.members.iter())
-            .map(|(sid, member)| (*sid, scope.spawn(move || survey::ask(member, port(*sid)))))
+            .map(|(sid, member)| (*sid, scope.spawn(move || probe::ask(member, port(*sid)))))
             .collect();
         asked
             .into_iter()
@@ -102,8 +102,8 @@ pub fn standalone_release(config: &ServerConfig) -> Option<Release> {
     }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let srvr = words::ask(&host, config.clients.client_port, "srvr", survey::TIMEOUT).ok()?;
-    Release::of_zookeeper(survey::version(&srvr))
+    let srvr = four_letter::ask(&host, config.clients.client_port, "srvr", probe::TIMEOUT).ok()?;
+    Release::of_zookeeper(probe::version(&srvr))
 }
 
 /// Says how to learn of members whose client ports are not known.
@@ -310,7 +310,7 @@ fn judge_stop(report: &mut Report, answers: &Answers, leaders: &[Sid], ensemble:
 
 #[cfg(test)]
 mod tests {
-    use super::survey::membership;
+    use super::probe::membership;
     use super::*;
 
     #[test]

@@ -1,8 +1,8 @@
 //! `oxkeeper preflight zoo.cfg`: checks, without changing anything, whether a server would start
 //! with this configuration and data. [`super::members`] checks the rest of the ensemble.
 
+mod clickhouse;
 mod java_only;
-mod keeper;
 pub mod release;
 pub mod settings;
 
@@ -186,7 +186,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
         check_first_snapshot(&mut report, places, trusts_logs);
         check_files(&mut report, places)?;
-        if let Some(warning) = keeper::warning(places) {
+        if let Some(warning) = clickhouse::warning(places) {
             report.odd(&warning);
         }
     }

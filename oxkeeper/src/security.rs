@@ -5,7 +5,7 @@
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use std::path::Path;
 
 /// The options needed for a secure client port, for error messages.
@@ -90,7 +90,7 @@ pub fn for_https<'a>(
 /// The file is unreadable or has anything else. ZooKeeper rejects spaces in the header.
 pub fn read_credentials(file: &Path) -> Result<String, Failure> {
     let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
-    let text = saved::decode(&bytes);
+    let text = encoding::decode(&bytes);
     let text = text.trim();
     let has_both =
         text.split_once(':').is_some_and(|(user, password)| ![user, password].contains(&""));

@@ -5,7 +5,7 @@ mod cluster;
 mod split_brain;
 mod view;
 
-use crate::words::{address, ask};
+use crate::four_letter::{address, ask};
 use oxkeeper_cli::health::{self, Finding, Health};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_datadir::Failure;

@@ -2,13 +2,12 @@
 //! of the JAAS file (DIGEST-MD5 or Kerberos), and the mapping of principals and certificates to
 //! ids.
 
-mod book;
+mod registry;
 
-pub(crate) use book::LoginBook;
+pub(crate) use registry::LoginBook;
 
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use book::Authority;
 use log::{info, warn};
 use oxkeeper_auth::{
     Ensemble, Identity, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl,
@@ -23,6 +22,7 @@ use oxkeeper_sasl::{
     SectionError, Service, Unmapped, Users, X509Scheme,
 };
 use oxkeeper_tls::{Cause, Certificate, OptionError};
+use registry::Authority;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};

@@ -4,7 +4,7 @@
 use crate::{MissingMember, OnMember, Session};
 use serde::{Deserialize, Serialize};
 
-/// A request on the client port; see [`oxkeeper_proto::inquiry`].
+/// A request on the client port; see [`oxkeeper_proto::admin_rpc`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub enum Inquiry {

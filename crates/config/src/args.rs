@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
+use super::security_requests::{self, Wish};
 use super::table::{self, Status};
-use super::wishes::{self, Wish};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 use super::{jvm, rows};
 
@@ -65,7 +65,8 @@ pub struct Request {
 impl Request {
     /// Reads the definitions in the environment, without a source.
     fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut request = Self { wishes: wishes::of_environment(&variable), ..Self::default() };
+        let mut request =
+            Self { wishes: security_requests::of_environment(&variable), ..Self::default() };
         // Every JVM reads these, so they may also hold properties for other programs.
         for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", OVERRIDING_VARIABLE] {
             let words = split_words(&variable(name).unwrap_or_default());

@@ -13,10 +13,10 @@ mod members;
 mod operator;
 mod outline;
 mod paths;
-mod protection;
 mod recorded_members;
 mod security;
 mod sources;
+mod unenforced;
 mod values;
 
 use std::collections::BTreeMap;
@@ -29,9 +29,9 @@ use oxkeeper_zab::{Config, KnownConfigs, Sid};
 
 use crate::args::{Request, Source};
 use crate::key::{FromValue, Key};
+use crate::security_requests::Wish;
 use crate::table::OptionRow;
 use crate::value::Value;
-use crate::wishes::Wish;
 use crate::{
     ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties,
     EnsembleConfig, Loaded, Notice, Secret, ServerConfig, legible, rows,

@@ -6,7 +6,7 @@ use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression, ZooKeeper
 use oxkeeper_auth::SchemeOptions;
 use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
 use oxkeeper_replica::flow::Budget;

@@ -40,9 +40,9 @@ mod operator;
 pub mod rate_limits;
 mod rows;
 mod secrets;
+pub mod security_requests;
 pub mod table;
 pub mod value;
-pub mod wishes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -386,7 +386,7 @@ pub struct SecurityOptions {
     /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<wishes::Wish>,
+    pub dropped: Vec<security_requests::Wish>,
 }
 
 impl SecurityOptions {

@@ -6,7 +6,7 @@
 //! path     /clickhouse  writes=500 mode=count
 //! ```
 
-use oxkeeper_java_text::{saved, system_text};
+use oxkeeper_java_text::{encoding, system_text};
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::fmt;
 use std::fs::File;
@@ -65,7 +65,7 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(error(None, "is larger than 1 MiB; check the path".to_owned()));
     }
-    parse(&saved::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
+    parse(&encoding::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
 }
 
 fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {

@@ -50,7 +50,7 @@ pub enum Place {
 }
 
 /// The values that enable a security setting. Such a value is reported if it is set where it has no
-/// effect; see [`crate::wishes`].
+/// effect; see [`crate::security_requests`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protects {
     /// `true`.

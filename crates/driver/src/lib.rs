@@ -9,21 +9,21 @@
 #![forbid(unsafe_code)]
 
 mod engine;
+mod four_letter;
 mod handle;
 mod login;
 mod properties;
 mod security;
 mod tls;
-mod word;
 mod zookeeper;
 
+pub use four_letter::{Connection, ask, ask_host};
 pub use handle::{Handle, Resolve, Sink, StartOptions, SystemResolver};
 pub use login::LoginError;
 pub use oxkeeper_client::{Batch, Delivery};
 pub use oxkeeper_proto::ErrorCode;
 pub use properties::{Properties, PropertiesFileCause, PropertiesFileError};
 pub use security::{Security, SecurityError};
-pub use word::{Connection, ask, ask_host};
 pub use zookeeper::{Acl, Builder, Error, Event, Identity, MultiOutcome, Pending, ZooKeeper};
 
 /// The types of requests and events, so that callers need no dependency on this crate.

@@ -2,7 +2,7 @@
 //! environment variables, and a properties file.
 
 use oxkeeper_java_text::properties::{self, PropertiesError, trim};
-use oxkeeper_java_text::{saved, system, system_text};
+use oxkeeper_java_text::{encoding, system, system_text};
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -107,7 +107,7 @@ impl Properties {
     pub fn load_file(&mut self, file: impl AsRef<Path>) -> Result<(), PropertiesFileError> {
         let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
         let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
-        let text = saved::decode(&bytes);
+        let text = encoding::decode(&bytes);
         // Lines in another encoding than the file's beginning would be lost without a word. UTF-16
         // read as bytes has zeros, and the name of a property shows bytes among UTF-16.
         let is_mixed = properties::is_utf16(&bytes)
@@ -115,7 +115,7 @@ impl Properties {
         if is_mixed || text.contains('\0') {
             return Err(failed(PropertiesFileCause::Utf16));
         }
-        let entries = if saved::declares_encoding(&bytes) {
+        let entries = if encoding::declares_encoding(&bytes) {
             properties::parse_text(&text)
         } else {
             properties::parse(&bytes)
@@ -125,7 +125,10 @@ impl Properties {
         self.0.extend(entries.iter().map(|entry| {
             // Files that were joined have a byte order mark before a later name.
             let name = entry.key.trim_start_matches(properties::BYTE_ORDER_MARK);
-            (trim(name.trim_start_matches(saved::MARK)).to_owned(), trim(&entry.value).to_owned())
+            (
+                trim(name.trim_start_matches(encoding::MARK)).to_owned(),
+                trim(&entry.value).to_owned(),
+            )
         }));
         Ok(())
     }

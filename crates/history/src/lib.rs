@@ -12,7 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod clients;
-mod difference;
+mod diff;
 mod entry;
 mod error;
 mod export;
@@ -25,7 +25,7 @@ mod snapshot;
 mod subtree;
 mod walk;
 
-pub use difference::{Line, difference};
+pub use diff::{Line, difference};
 pub use entry::{Action, Cause, Data, Ending, Entry, Event, Gap, Kind, Moment, Value};
 pub use error::Error;
 pub use export::{Export, Point};

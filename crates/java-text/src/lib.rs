@@ -6,11 +6,11 @@
 
 pub mod commons_cli;
 pub mod date;
+pub mod encoding;
 pub mod json;
 pub mod number;
 pub mod pattern;
 pub mod properties;
-pub mod saved;
 pub mod system;
 pub mod zone;
 

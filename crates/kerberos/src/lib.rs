@@ -8,7 +8,7 @@
 //! A process may exit at any time: threads that still use the library do not disturb it.
 
 mod context;
-mod end;
+mod exit_guard;
 mod library;
 mod profile;
 mod replay;

@@ -1,6 +1,6 @@
 //! The functions and types of `gssapi.h` (RFC 2744), and `gss_acquire_cred_from` of MIT's library.
 
-use crate::{KerberosError, end};
+use crate::{KerberosError, exit_guard};
 use oxkeeper_sasl::Refusal;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::fmt;
@@ -184,7 +184,7 @@ impl Library {
         static LIBRARY: OnceLock<Result<Library, KerberosError>> = OnceLock::new();
         let load = || {
             let functions = Functions::load()?;
-            end::watch()?;
+            exit_guard::watch()?;
             Ok(Library(functions))
         };
         LIBRARY.get_or_init(load).as_ref().map_err(Clone::clone)
@@ -195,7 +195,7 @@ impl Library {
     /// # Errors
     /// The process is ending, and the library may be used no more.
     pub fn open(&'static self) -> Result<Calls, CallError> {
-        end::Use::begin()
+        exit_guard::Use::begin()
             .map(|in_use| Calls { functions: &self.0, _in_use: in_use })
             .ok_or(CallError::Ending)
     }
@@ -204,7 +204,7 @@ impl Library {
 /// The library's functions, while they may be called.
 pub(crate) struct Calls {
     functions: &'static Functions,
-    _in_use: end::Use,
+    _in_use: exit_guard::Use,
 }
 
 impl Deref for Calls {

@@ -5,7 +5,7 @@
 //! MIT's library fails on these, or silently ignores settings. Other lines stay as they are, so
 //! whatever only the library knows keeps working.
 
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use std::path::{Path, PathBuf};
 
 /// Files may include each other this deep, which ends cycles.
@@ -54,8 +54,8 @@ impl Profile {
     }
 
     fn add(&mut self, bytes: &[u8], deepest: u8) {
-        let text = saved::decode(bytes).replace("\r\n", "\n");
-        self.is_rewritten |= saved::declares_encoding(bytes) || text.contains('\r');
+        let text = encoding::decode(bytes).replace("\r\n", "\n");
+        self.is_rewritten |= encoding::declares_encoding(bytes) || text.contains('\r');
         let mut section = None;
         for written in text.split(['\n', '\r']) {
             let line = written.trim();

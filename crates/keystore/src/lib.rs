@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 
 mod algorithm;
-mod alternative;
 mod bcfks;
 mod certificate;
 mod der;
@@ -20,15 +19,16 @@ mod password_file;
 mod pbe;
 mod pem;
 mod pkcs12;
+mod san;
 mod usage;
 
 pub use algorithm::algorithm_name;
-pub use alternative::{AlternativeId, NameKind, NoId};
 pub use certificate::{Certificate, NoCertificate};
 pub use error::StoreError;
 pub use key::PrivateKey;
 pub use name::is_name;
 pub use password_file::with_password_file;
+pub use san::{AlternativeId, NameKind, NoId};
 pub use usage::Usage;
 
 use der::Reader;

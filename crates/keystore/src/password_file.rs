@@ -1,7 +1,7 @@
 //! Files with the password of a store (`passwordPath`).
 
 use crate::{Contents, StoreError};
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use oxkeeper_proto::java_string;
 
 /// Opens a store with the password in a file. `open` is [`crate::read`] or [`crate::read_trusted`].
@@ -13,7 +13,7 @@ pub fn with_password_file(
     file: &[u8],
     open: impl Fn(&str) -> Result<Contents, StoreError>,
 ) -> Result<Contents, StoreError> {
-    let (as_java, as_saved) = (java_string::decode(file), saved::decode(file));
+    let (as_java, as_saved) = (java_string::decode(file), encoding::decode(file));
     let mut passwords = vec![
         as_java.strip_suffix('\n').unwrap_or(&as_java),
         as_saved.trim_matches(['\r', '\n']),

@@ -9,7 +9,7 @@ use crate::{Certificate, Found, PrivateKey, StoreError, StoreType};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
@@ -114,7 +114,7 @@ fn read_key(
 
 fn blocks(bytes: &[u8]) -> Vec<Block> {
     // Without its zeros, ASCII in UTF-16 is ASCII. PowerShell's `>>` mixes both in one file.
-    let text = saved::decode(bytes).replace(['\0', saved::MARK], "");
+    let text = encoding::decode(bytes).replace(['\0', encoding::MARK], "");
     let upper = text.to_ascii_uppercase();
     let starts: Vec<usize> = upper.match_indices(BEGIN).map(|(at, _)| at).collect();
     let ends = starts.iter().skip(1).copied().chain([text.len()]);

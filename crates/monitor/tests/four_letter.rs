@@ -601,7 +601,7 @@ fn needs_name_all_that_a_word_prints() {
                 view.health = Some(Health::starting(1_700_000_000_000));
             }
             if needs.keeper_features {
-                view.keeper_features = oxkeeper_proto::keeper::Features::READS;
+                view.keeper_features = oxkeeper_proto::clickhouse::Features::READS;
             }
             if needs.metrics {
                 view.metrics = Some(MetricsView {

@@ -4,18 +4,18 @@
 #![forbid(unsafe_code)]
 
 mod descriptors;
+mod encrypted;
 mod limits;
 mod listener;
-mod protected;
 mod queue;
 mod read;
 mod stream;
 mod write;
 
 pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
+pub use encrypted::{Opened, Protection};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
-pub use protected::{Opened, Protection};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};
 pub use stream::Stream;

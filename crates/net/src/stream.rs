@@ -1,6 +1,6 @@
 //! A nonblocking connection, with an optional TLS layer between the socket and the caller.
 
-use crate::protected::{Protected, Protection};
+use crate::encrypted::{Protected, Protection};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
 use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_backoff, limit_unacknowledged};

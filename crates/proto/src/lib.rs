@@ -4,14 +4,14 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+pub mod admin_rpc;
+pub mod clickhouse;
 pub mod code;
 pub mod collections;
-pub mod inquiry;
 pub mod java_string;
 pub mod jute;
-pub mod keeper;
 pub mod lineage;
-pub mod lock_order;
+pub mod lock_recipe;
 pub mod mutant;
 pub mod op;
 pub mod path;

@@ -6,14 +6,14 @@
 //! see the first and not the second, so it runs here too. Fronts submit only reads with short
 //! replies (`flow/pipeline.rs`).
 
-mod keeper;
+mod clickhouse;
 mod watching;
 
-use self::keeper::{Entries, write_reply};
+use self::clickhouse::{Entries, write_reply};
 use self::watching::Watching;
+use crate::clickhouse::has_real_flags;
 use crate::frame;
 use crate::inbox::{Answered, FrontShared, Inbox, Item};
-use crate::keeper::has_real_flags;
 use crate::meter::{Meter, note_write, note_writes};
 use crate::read::{Reading, WatchesAccess, end_multi};
 use crate::request::{ConnId, Parked, part_ops};

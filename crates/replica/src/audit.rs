@@ -1,7 +1,7 @@
 //! Builds audit log entries (`audit.enable`) by pairing each write with its reply. This runs in the
 //! front that owns the connection; the server formats and writes the entries.
 
-mod keeper;
+mod clickhouse;
 
 use crate::request::{
     ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi,
@@ -175,7 +175,7 @@ impl Waiting {
                     users: users.clone(),
                     ..whole.clone()
                 };
-                let mut parts = keeper::lines(&request, self.payload.as_deref(), line);
+                let mut parts = clickhouse::lines(&request, self.payload.as_deref(), line);
                 if let Some(first) = parts.first_mut() {
                     first.users = whole.users;
                 }

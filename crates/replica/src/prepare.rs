@@ -2,7 +2,7 @@
 //! like ZooKeeper's `PrepRequestProcessor`. The order of the checks is part of the protocol, since
 //! it decides which error a client gets.
 
-mod keeper;
+mod clickhouse;
 mod subtree;
 
 pub use crate::overlay::OverQuota;

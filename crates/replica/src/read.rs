@@ -1,10 +1,10 @@
 //! Executes read requests against the committed tree: checks ACLs, registers watches and serializes
 //! the reply. Reads are local and never involve the leader.
 
-mod keeper;
+mod clickhouse;
 
 pub use crate::inbox::Excess;
-pub use keeper::{ReadPart, read_reads};
+pub use clickhouse::{ReadPart, read_reads};
 
 use crate::frame::{self, Gap, SHARED_FROM_BYTES};
 use crate::inbox::FrontShared;

@@ -1,7 +1,7 @@
 //! Logs the writes that Oxkeeper rejects although ZooKeeper would attempt them. The client gets
 //! only an error code, so a rate-limited warning gives the operator the cause and the remedy.
 
-use crate::keeper::max_removal_bytes;
+use crate::clickhouse::max_removal_bytes;
 use log::warn;
 use oxkeeper_base::log_limiter::{LogLimiter, Suppressed};
 use oxkeeper_proto::SessionId;

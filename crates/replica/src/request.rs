@@ -1,10 +1,10 @@
 //! The request types shared by the fronts and the core. Decodes writes and multis with the same
 //! quirks as ZooKeeper, and checks whether a transaction can be the result of a given write.
 
-mod keeper;
+mod clickhouse;
 
-pub(crate) use keeper::NO_EFFECT;
-pub use keeper::{KeeperWrite, Part};
+pub(crate) use clickhouse::NO_EFFECT;
+pub use clickhouse::{KeeperWrite, Part};
 
 use bytes::Bytes;
 use oxkeeper_auth::Identity;

@@ -24,7 +24,7 @@ fn imports(module: &str) -> BTreeSet<String> {
 
 #[test]
 fn no_stage_imports_itself_through_other_modules() {
-    for stage in ["keeper", "request", "read", "prepare", "apply", "audit", "refusals"] {
+    for stage in ["clickhouse", "request", "read", "prepare", "apply", "audit", "refusals"] {
         let (mut seen, mut chains) = (BTreeSet::new(), vec![vec![stage.to_owned()]]);
         while let Some(chain) = chains.pop() {
             for next in imports(chain.last().unwrap()) {

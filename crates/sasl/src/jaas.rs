@@ -1,7 +1,7 @@
 //! Parses JAAS configuration files with the grammar of the JDK's `ConfigFile`. `section` interprets
 //! the login modules.
 
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use oxkeeper_proto::java_string;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -190,7 +190,7 @@ impl JaasFile {
         bytes: &[u8],
         property: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, JaasError> {
-        Self::parse(&saved::decode(bytes), property)
+        Self::parse(&encoding::decode(bytes), property)
     }
 
     /// Reads a file's text. `property` gives Java's system properties, which `${name}` in values
@@ -274,7 +274,7 @@ struct Words<'a> {
 /// Whether a character looks like a blank or like nothing, and comes from an editor or a web page.
 /// For Java it is a letter, which spoils the name beside it.
 fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | saved::MARK)
+    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | encoding::MARK)
 }
 
 fn is_digit(c: char) -> bool {

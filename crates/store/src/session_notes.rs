@@ -16,10 +16,10 @@
 //! [`names::SESSIONS`]: crate::names::SESSIONS
 //! [`names::OLDER_SESSIONS`]: crate::names::OLDER_SESSIONS
 
-mod book;
+mod index;
 mod writer;
 
-pub use book::Book;
+pub use index::Book;
 pub use writer::{FILE_BYTES, Queue, Writer, mirror};
 
 use oxkeeper_proto::SessionId;

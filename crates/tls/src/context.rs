@@ -3,9 +3,9 @@
 use crate::configurations::Configurations;
 use crate::error::{Cause, OptionError};
 use crate::files::Followed;
+use crate::key_selection::{Choice, Keys};
 use crate::lifetime::{Lifetime, Part, now};
 use crate::options::{ClientAuth, Family, Options, StoreFile};
-use crate::own::{Choice, Keys};
 use crate::revocation::Revocations;
 use crate::session::{PortMode, Session};
 use crate::trust::{Anchors, Trust};

@@ -3,9 +3,9 @@
 
 use crate::context::Side;
 use crate::error::{Cause, KEYS, OptionError};
+use crate::key_selection::Purpose;
 use crate::lifetime::{Lifetime, Part};
 use crate::options::Options;
-use crate::own::Purpose;
 use crate::refusal::{Refusal, is_supported_signature};
 use crate::revocation::Revocations;
 use crate::schemes;

@@ -1,7 +1,7 @@
 //! The certificate verifiers for rustls. They check that the peer's chain is trusted and that the
 //! peer holds the private key. Hostname verification is in `session`.
 
-use crate::own::{OF_CLIENT, OF_SERVER};
+use crate::key_selection::{OF_CLIENT, OF_SERVER};
 use crate::schemes;
 use crate::trust::{Decoded, Trust};
 use oxkeeper_x509 as x509;

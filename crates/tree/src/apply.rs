@@ -6,16 +6,16 @@
 
 use crate::contents::{Changed, NewContent};
 use crate::digest::NodeDigest;
-use crate::near;
 use crate::outliers::{self, Measure};
 use crate::owners::{self, OwnerKind};
+use crate::parent_cache;
 use crate::plan::ChildKey;
 use crate::quota;
 use crate::slots::Extra;
 use crate::tree::{NewNode, ROOT, Tree, stat_of, utf16_length};
 use oxkeeper_proto::records::{Acl, Stat, StatPersisted};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Outline, Txn};
-use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, java_string, keeper, path};
+use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};
 use std::borrow::Cow;
 
 /// A change of one node, with the ACLs that decide which watchers may hear of it.
@@ -118,7 +118,7 @@ pub struct SubResult {
 
 /// Splits a path into the parent's path and the name. The parent of a top-level node is "/".
 fn split(path: &str) -> Option<(&str, &str)> {
-    let (parent, name) = near::split(path)?;
+    let (parent, name) = parent_cache::split(path)?;
     Some((if parent.is_empty() { "/" } else { parent }, name))
 }
 
@@ -576,7 +576,7 @@ impl Tree {
 
     #[inline]
     fn note_keeper_flags(&mut self, path: NodePath<'_>) {
-        if path.bytes == keeper::FLAGS_PATH.as_bytes() {
+        if path.bytes == clickhouse::FLAGS_PATH.as_bytes() {
             self.keeper_flags_changes = self.keeper_flags_changes.wrapping_add(1);
         }
     }

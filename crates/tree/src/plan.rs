@@ -7,8 +7,8 @@
 
 use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, When};
 use crate::digest::NodeDigest;
-use crate::near;
 use crate::owners::{CONTAINER, OwnerKind, ttl_owner};
+use crate::parent_cache;
 use crate::slots::NONE;
 use crate::tree::Tree;
 use oxkeeper_proto::records::{Stat, TxnDigest, TxnHeader};
@@ -277,7 +277,7 @@ impl Tree {
 
     fn find_parent_of(&mut self, path: NodePath<'_>) -> Result<u32, ErrorCode> {
         let path = path.text();
-        let (parent, _) = near::split(&path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let (parent, _) = parent_cache::split(&path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         self.locate_parent(parent).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -285,7 +285,7 @@ impl Tree {
     fn compare_place(&self, known: &Known, part: &Outline<'_>) {
         let text = NodePath::encoded(part.path).text();
         let path = match part.effect {
-            Effect::Create => near::split(&text).expect("a valid path").0,
+            Effect::Create => parent_cache::split(&text).expect("a valid path").0,
             _ => &text,
         };
         let is_found = part.effect == Effect::Other
@@ -305,7 +305,7 @@ impl Tree {
     /// Compares the digests of a node and its parent with what their fields say.
     fn compare_digests(&self, part: &Outline<'_>) {
         let text = NodePath::encoded(part.path).text();
-        let parent = near::split(&text).map(|(parent, _)| parent);
+        let parent = parent_cache::split(&text).map(|(parent, _)| parent);
         for path in parent.into_iter().chain([&*text]) {
             let Some(node) = self.get(path) else { continue };
             let expected = self.digest_of(path, node.data(), &node.persisted());

@@ -26,9 +26,9 @@ use crate::blocks::Ahead;
 use crate::contents::{Contents, NOWHERE, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
-use crate::near;
 use crate::outliers::{self, Measure};
 use crate::owners::{NO_OWNER, OwnerKind};
+use crate::parent_cache;
 use crate::slots::NONE;
 use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
 use oxkeeper_proto::collections::HashMap;
@@ -282,7 +282,7 @@ impl<A: FnMut(Ahead)> Decoder<A> {
         let Some(owner_kind) = OwnerKind::of(stat.ephemeral_owner, self.options) else {
             return Err(LoadError::UnknownOwner(path.into_owned(), stat.ephemeral_owner));
         };
-        let (above, name) = match (self.nodes, near::split(&path)) {
+        let (above, name) = match (self.nodes, parent_cache::split(&path)) {
             (0, _) if path.is_empty() => ("", ""),
             (0, _) => return Err(LoadError::NoRoot),
             (_, None) => return Err(LoadError::BadPath(path.into_owned())),

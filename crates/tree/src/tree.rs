@@ -9,9 +9,9 @@ use crate::acls::{self, Acls};
 use crate::contents::{Changed, Content, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
-use crate::near::{self, Near};
 use crate::outliers::{self, LIST_FRAME_BYTES, LONG_REPLY_BYTES, Measure, Noted};
 use crate::owners::{OwnerKind, Owners};
+use crate::parent_cache::{self, Near};
 use crate::plan::NodeId;
 use crate::quota::QuotaRoots;
 use crate::slots::{Extra, NONE, Record, Slots};
@@ -94,7 +94,7 @@ pub struct Tree {
     pub(crate) views: Vec<ActiveView>,
     /// Number of this tree, which no other has.
     pub(crate) number: u64,
-    /// See [`near::next_era`].
+    /// See [`parent_cache::next_era`].
     pub(crate) era: u64,
     /// The parent of the node that was changed last.
     pub(crate) near: Near,
@@ -134,7 +134,7 @@ impl Tree {
 
     /// Creates a tree without any node, for the loader.
     pub(crate) fn empty(options: TreeOptions) -> Self {
-        let number = near::next_era();
+        let number = parent_cache::next_era();
         Self {
             options,
             slots: Slots::default(),
@@ -278,7 +278,8 @@ impl Tree {
     }
 
     /// Returns a number that changes when a transaction creates or deletes the node at
-    /// [`oxkeeper_proto::keeper::FLAGS_PATH`]. To compare it is cheaper than to look the node up.
+    /// [`oxkeeper_proto::clickhouse::FLAGS_PATH`]. To compare it is cheaper than to look the node
+    /// up.
     #[inline]
     pub fn keeper_flags_changes(&self) -> u32 {
         self.keeper_flags_changes
@@ -521,7 +522,7 @@ impl Tree {
         self.acls.release(record.acl);
         self.owners.remove(owner, slot, path_bytes);
         if record.extra != NONE {
-            self.era = near::next_era();
+            self.era = parent_cache::next_era();
         }
         self.slots.free(slot);
         self.nodes -= 1;

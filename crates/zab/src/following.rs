@@ -9,11 +9,11 @@
 mod broadcast;
 mod catch_up;
 mod handshake;
-mod leases;
+mod lease;
 mod probes;
 
 use crate::config::Config;
-use crate::feeding::Feeding;
+use crate::observer_master::Feeding;
 use crate::output::{Output, PeerStep};
 use crate::packet::{Heartbeat, Packet, PacketKind, WANTS_TO_LEAD};
 use crate::peer::{Input, LearnerPort, LinkId};

@@ -1,14 +1,14 @@
 //! The leader role. It agrees on a new epoch with a quorum and synchronises its learners
 //! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers `sync`
-//! (`syncs.rs`), and may transfer leadership (`hand_over.rs`).
+//! (`syncs.rs`), and may transfer leadership (`leadership_transfer.rs`).
 //!
 //! The leader counts its own ACK only after [`Input::LogSynced`], so every commit is durable on a
 //! quorum. A standalone server is a leader that starts established and has no learners or timers.
 
 mod broadcast;
 mod epoch;
-mod hand_over;
-mod heartbeats;
+mod leadership_transfer;
+mod lease;
 mod progress;
 mod survey;
 mod syncs;
@@ -20,8 +20,8 @@ use crate::peer::{Input, LeaderView, LearnerPort, LearnerView, LinkId};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::{NOT_FOLLOWED, Reason, Shared, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
-use hand_over::HandOver;
-use heartbeats::Heartbeats;
+use leadership_transfer::HandOver;
+use lease::Heartbeats;
 use log::warn;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;

@@ -16,9 +16,14 @@
 //! and the other two shift by the same amount. That minimum is a constant, so that servers need not
 //! negotiate it.
 
-use crate::silence::HEARTBEAT_MS;
+mod grants;
+pub(crate) mod message;
+pub(crate) mod state;
+pub(crate) mod timeout;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use timeout::HEARTBEAT_MS;
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;

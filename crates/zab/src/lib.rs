@@ -21,14 +21,12 @@
 
 #![forbid(unsafe_code)]
 
-mod beat;
 mod catch_up;
 mod config;
 mod config_copy;
 mod config_files;
 mod election;
 mod established;
-mod feeding;
 mod following;
 mod history;
 mod input;
@@ -39,6 +37,7 @@ mod lineage;
 mod masters;
 pub mod membership;
 mod notification;
+mod observer_master;
 mod old_learners;
 mod options;
 mod output;
@@ -48,19 +47,18 @@ mod probe;
 mod quorum;
 mod reconfig;
 mod shared;
-mod silence;
 mod views;
-mod vitals;
 mod vote;
 mod waiting;
 
-pub use beat::Beat;
 pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
 pub use config_copy::{ConfigCopy, DamagedCopy, KnownConfigs};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use leading::stall_ms;
+pub use lease::message::Beat;
+pub use lease::state::Vitals;
 pub use notification::{
     ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
     encode_notification,
@@ -74,6 +72,5 @@ pub use peer::{
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};
-pub use vitals::Vitals;
 pub use vote::{PeerState, Vote};
 pub use waiting::{Applicant, JoinStep, Obstacle, Waiting};

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::quorum::Sid;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{Begins, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
 
 /// The options of a peer. Those in parentheses are ZooKeeper's names.

@@ -5,8 +5,8 @@
 
 use crate::quorum::Sid;
 use bytes::{Buf, Bytes, BytesMut};
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::jute::Write;
-use oxkeeper_proto::keeper::Features;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use std::fmt;
 

@@ -5,35 +5,34 @@
 //! durable, it waits for an input that confirms this.
 
 mod convergence;
-mod hand_over;
-mod prospects;
+mod leadership_transfer;
+mod lease;
 mod reload;
-mod silence;
 mod status;
 mod waiting;
 
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
-use crate::feeding::Feeding;
 use crate::following::{Following, Upstream};
 use crate::history::{End, History};
 use crate::leading::Leading;
+use crate::lease::timeout::LeaderPauses;
 use crate::masters::Masters;
 use crate::notification::{Doubt, Notification};
+use crate::observer_master::Feeding;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
 use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
-use crate::silence::LeaderPauses;
 use crate::vote::PeerState;
 use bytes::Bytes;
+use lease::failure_detection::Doubts;
+use lease::isolation::Prospects;
 use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
-use prospects::Prospects;
-use silence::Doubts;
 use std::collections::VecDeque;
 
-pub use prospects::WITHOUT_PROSPECT_MS;
+pub use lease::isolation::WITHOUT_PROSPECT_MS;
 pub use reload::{Tail, Tenure};
 
 pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
@@ -613,7 +612,7 @@ impl Peer {
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
             let patience_ms = if is_successor {
-                hand_over::SUCCESSOR_TIMEOUT_MS
+                leadership_transfer::SUCCESSOR_TIMEOUT_MS
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };

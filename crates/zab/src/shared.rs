@@ -2,18 +2,18 @@
 
 use crate::config::{Config, MemberRole};
 use crate::history::{End, History};
+use crate::lease::state::Vitals;
+use crate::lease::timeout::Awake;
 use crate::lineage::compare_histories;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
 use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
-use crate::silence::Awake;
-use crate::vitals::Vitals;
 use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};

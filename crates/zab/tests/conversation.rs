@@ -4,7 +4,7 @@
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
 use bytes::Bytes;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Standing, Zxid};

@@ -3,7 +3,7 @@
 
 #![forbid(unsafe_code)]
 
-mod keeper;
+mod clickhouse;
 mod reload_state;
 mod replies;
 mod security;
@@ -26,10 +26,10 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
 use oxkeeper_replica::apply::{Commit, apply};
+use oxkeeper_replica::clickhouse::Dialect;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::FrontShared;
-use oxkeeper_replica::keeper::Dialect;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
@@ -254,7 +254,7 @@ pub fn java_string(bytes: &[u8]) {
 /// Invariants: replies are whole frames, no connection gets more replies than it sent requests, and
 /// a second tree that applies the log is equal.
 pub fn client_frames(bytes: &[u8]) {
-    keeper::decode(bytes.get(3..).unwrap_or_default());
+    clickhouse::decode(bytes.get(3..).unwrap_or_default());
     let before = MEMORY.current_usage();
     let mut machine = Machine::new();
     MEMORY.reset_peak_usage();
@@ -415,8 +415,8 @@ impl Machine {
                 self.finish_work();
             }
         }
-        if control & keeper::READS_FLAGS != 0 {
-            self.frame(at, &keeper::request_for_flags());
+        if control & clickhouse::READS_FLAGS != 0 {
+            self.frame(at, &clickhouse::request_for_flags());
             self.finish_work();
         }
         self.frame(at, frame);

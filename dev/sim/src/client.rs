@@ -3,7 +3,7 @@
 //! its frames, one at a time. Its xids go on over reconnects, so that session and cxid identify a
 //! write.
 
-pub mod keeper;
+pub mod clickhouse;
 mod workload;
 
 use crate::hearing::{Answer, Hearing, Read, Table};
@@ -80,7 +80,7 @@ enum What {
     Acl,
     /// Not a read, but the request for a persistent watch.
     Stays(AddWatchMode),
-    /// A read whose reply [`keeper`] checks.
+    /// A read whose reply [`clickhouse`] checks.
     Keeper,
 }
 
@@ -122,7 +122,7 @@ pub struct Client {
     /// What it has read, and the events of its watches.
     pub hearing: Hearing,
     /// Set if it also speaks ClickHouse Keeper's dialect.
-    speaker: Option<keeper::Speaker>,
+    speaker: Option<clickhouse::Speaker>,
     /// Whether its server has no leader and serves reads only. What the client reads there is not
     /// compared with anything.
     is_reading: bool,
@@ -179,7 +179,7 @@ impl Client {
 
     /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
     pub fn in_run(self, seed: u64) -> Self {
-        Self { speaker: keeper::Speaker::draw(seed, self.index), ..self }
+        Self { speaker: clickhouse::Speaker::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.

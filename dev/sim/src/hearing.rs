@@ -1,6 +1,6 @@
 //! Records a client's reads and watch events in order, for comparison with the committed history.
 
-use crate::client::keeper::Exchange;
+use crate::client::clickhouse::Exchange;
 use oxkeeper_proto::EventType;
 use oxkeeper_proto::records::Stat;
 use std::collections::BTreeMap;

@@ -14,7 +14,7 @@ use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
 use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, Stop, last_seen, show_members};
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Slices};

@@ -2,11 +2,11 @@
 //! replayed on it in the order of their zxids, and what clients have read and heard must agree with
 //! it.
 
-mod keeper;
+mod clickhouse;
 
-pub use keeper::KeeperCounts;
+pub use clickhouse::KeeperCounts;
 
-use crate::client::keeper::{Exchange, op};
+use crate::client::clickhouse::{Exchange, op};
 use crate::hearing::{Acl, Answer, Hearing, Read, Stretch, Table, Watch};
 use crate::trace::trace;
 use bytes::Bytes;

@@ -317,7 +317,7 @@ impl Reactors {
 
     /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
     pub fn speak(&mut self, core: &mut oxkeeper_replica::core::Core, is_enabled: bool) {
-        let dialect = Arc::new(oxkeeper_replica::keeper::Dialect::new(is_enabled));
+        let dialect = Arc::new(oxkeeper_replica::clickhouse::Dialect::new(is_enabled));
         self.all.iter_mut().for_each(|reactor| reactor.front.speak(dialect.clone()));
         core.speak(dialect);
     }

@@ -3,7 +3,7 @@
 
 use super::{SUBCOMMANDS, command_of, program};
 use crate::calendar::Local;
-use crate::{download, java, load, locate, manual, output, preflight, when, words};
+use crate::{bench, download, four_letter, java, locate, manual, output, preflight, when};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_cli::progress::Progress;
@@ -44,7 +44,7 @@ fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
 
 pub(super) fn measure(matches: &ArgMatches) -> Result<u8, Failure> {
     let number = |name| *matches.get_one::<u32>(name).expect("it has a default") as usize;
-    load::run(&load::Load {
+    bench::run(&bench::Load {
         servers: text(matches, "servers").expect("it has a default").to_owned(),
         sessions: number("sessions"),
         outstanding: number("outstanding"),
@@ -82,14 +82,14 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn word(matches: &ArgMatches) -> Result<u8, Failure> {
-    let (host, port) = words::address(text(matches, "server").expect("it has a default"))?;
+    let (host, port) = four_letter::address(text(matches, "server").expect("it has a default"))?;
     let word = text(matches, "word").expect("required");
     if word.len() != 4 {
         return Err(Failure::usage(format!("{word} is not a four-letter command")));
     }
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let answer = words::ask(&host, port, word, wait(matches))?;
+    let answer = four_letter::ask(&host, port, word, wait(matches))?;
     let answer = Escaped::new(answer, Notation::Placeholder('\u{fffd}'))
         .keeping(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())

@@ -1,7 +1,7 @@
 //! Derives zoo.cfg and the server id from the `ZOO_*` variables of the official `zookeeper` image
 //! and of Bitnami's image.
 
-use super::{Variable, protection};
+use super::{Variable, security_settings};
 
 /// Options, the variables that set them, and the default; none if it is that of the server. The
 /// official image's variables are last, since the image itself sets them.
@@ -75,7 +75,7 @@ pub fn any_option(name: &str, value: &str) -> Option<String> {
 pub fn is_unread(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHERS.contains(&name)
-            || protection::VARIABLES.contains(&name)
+            || security_settings::VARIABLES.contains(&name)
             || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
     let is_read = is_known(name)
@@ -113,7 +113,7 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
-    lines.extend(protection::lines(variable));
+    lines.extend(security_settings::lines(variable));
     // The last value of a key wins.
     lines.extend(further);
     lines.extend(

@@ -3,12 +3,13 @@
 //! the logs and snapshots.
 
 mod json;
-mod place;
+mod location;
 mod text;
 
 use crate::calendar::Local;
 use crate::{output, when};
 use clap::ArgMatches;
+use location::Place;
 use oxkeeper_cli::export;
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
@@ -18,7 +19,6 @@ use oxkeeper_history::{
     Scope,
 };
 use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
-use place::Place;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 

@@ -85,7 +85,7 @@ fn shown(member: Option<&Member>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::survey::membership;
+    use crate::members::probe::membership;
 
     fn ours() -> Config {
         membership("server.1=a:2888:3888\nserver.2=b:2888:3888\n").unwrap()

@@ -2,7 +2,7 @@
 
 use super::Answers;
 use super::view::{self, Listed, Membership};
-use crate::words::{address, joined};
+use crate::four_letter::{address, joined};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_datadir::Failure;
 use std::net::IpAddr;

@@ -247,7 +247,7 @@ mod tests {
             let (host, quorum_port) = (parts[1].to_owned(), parts[2].parse().unwrap());
             (parts[0].parse().unwrap(), Listed { host, quorum_port, client, is_up: false })
         };
-        let (host, port) = crate::words::address(address).unwrap();
+        let (host, port) = crate::four_letter::address(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();
         let has_epoch = role != Standalone;
         View { host, port, role, has_epoch, has_member_files: false, id, members }

@@ -2,8 +2,8 @@
 //! Oxkeeper reports all of it in `hlth`. ZooKeeper needs extra queries for its id and members, and
 //! its followers never report their leader.
 
-use crate::members::survey;
-use crate::words;
+use crate::four_letter;
+use crate::members::probe;
 use oxkeeper_admin_api::health::{self, Health};
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Security;
@@ -87,7 +87,7 @@ impl View {
 
     /// Returns the address for messages.
     pub fn name(&self) -> String {
-        words::joined(&self.host, self.port)
+        four_letter::joined(&self.host, self.port)
     }
 }
 
@@ -103,7 +103,7 @@ pub fn members_in_health(health: &Health) -> Membership {
 
 /// Asks a server that does not answer `hlth`.
 pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
-    let (conf, config) = survey::configuration(host, port, timeout);
+    let (conf, config) = probe::configuration(host, port, timeout);
     let members = config.iter().flat_map(|config| &config.members);
     (
         conf.get("serverId").and_then(|id| id.parse().ok()),
@@ -112,8 +112,8 @@ pub fn ask_for_members(host: &str, port: u16, timeout: Duration) -> Membership {
 }
 
 fn listed_in_health(member: &health::Member) -> Option<(i64, Listed)> {
-    let (host, quorum_port) = words::address(&member.address).ok()?;
-    let client = words::address(&member.client).ok().filter(|_| is_plain());
+    let (host, quorum_port) = four_letter::address(&member.address).ok()?;
+    let client = four_letter::address(&member.client).ok().filter(|_| is_plain());
     let is_up = member.state == "up";
     Some((member.sid, Listed { host, quorum_port, client, is_up }))
 }

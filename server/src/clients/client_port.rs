@@ -3,7 +3,7 @@
 
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::earlier;
-use crate::clients::reserve::{Arrival, Reserve};
+use crate::clients::fd_reserve::{Arrival, Reserve};
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;

@@ -9,25 +9,25 @@
 //! gets about one. Remaining work waits for the next turn, behind the other connections.
 
 mod accepting;
-mod driving;
-mod leaving;
+mod direct_reply;
+mod event_loop;
+mod metrics;
 mod outputs;
 mod reading;
 mod ready;
-mod recording;
 mod reloading;
 mod sending;
-mod standing_in;
+mod shutdown;
 mod stopwatch;
 
-pub use driving::SharedReactor;
+pub use event_loop::SharedReactor;
 pub use reloading::Adopted;
 
 use crate::clients::client_port::{ClientPort, Next};
 use crate::clients::connection::{Accepted, Connection, Phase};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
-use crate::clients::logins::Step;
+use crate::clients::sasl_pool::Step;
 use crate::clients::tasks::{Question, ReactorTask, Tasks};
 use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
 use crate::dispatch::reactor_handle::WAKE;

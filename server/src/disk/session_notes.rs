@@ -8,7 +8,7 @@ use log::warn;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::is_closer;
-use oxkeeper_replica::front::witness::{Sighting, Witness};
+use oxkeeper_replica::front::session_listener::{Sighting, Witness};
 use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
 use oxkeeper_store::{RealDisk, names};
 use std::net::SocketAddr;

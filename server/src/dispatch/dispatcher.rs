@@ -10,18 +10,18 @@
 mod effects;
 
 use crate::dispatch::ensemble_metrics::{AckClock, CommitRound};
-use crate::dispatch::hearing::Hearing;
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::recording::{
-    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
-};
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
+use crate::dispatch::watermarks::Hearing;
+use crate::dispatch::write_metrics::{
+    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
+};
 use crate::peers::Host;
 use crate::peers::links::Links;
 use crate::system::clock;
-use crate::system::holds::{self, Lock, Timed};
+use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_without_tree, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
@@ -166,7 +166,7 @@ impl Dispatcher {
         mut core: Core,
         tree: Tree,
     ) -> Arc<Self> {
-        holds::begin_if_asked();
+        lock_profile::begin_if_asked();
         let now_ms = clock::now_ms();
         core.set_heard_through(now_ms);
         core.speak(services.dialect.clone());

@@ -6,12 +6,12 @@
 
 pub mod dispatcher;
 pub mod ensemble_metrics;
-pub mod hand_over;
 pub mod health_notes;
-pub mod hearing;
+pub mod leadership_transfer;
 pub mod log_lag;
 pub mod log_work;
 pub mod reactor_handle;
-mod recording;
 pub mod services;
 pub mod status;
+pub mod watermarks;
+mod write_metrics;

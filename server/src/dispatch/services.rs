@@ -10,7 +10,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
 use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
-use oxkeeper_replica::keeper::Dialect;
+use oxkeeper_replica::clickhouse::Dialect;
 use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;

@@ -8,7 +8,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_lag;
 use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
-use crate::system::pulse::Pulse;
+use crate::system::pause_detector::Pulse;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;

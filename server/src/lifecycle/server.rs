@@ -14,7 +14,7 @@ use crate::disk::session_notes;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::disk::transaction_writer::{Replayed, TransactionWriter, prepare_space};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over;
+use crate::dispatch::leadership_transfer;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
@@ -23,9 +23,9 @@ use crate::lifecycle::reload::{End, Heritage, Load, Orders, Reloader, Running, S
 use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
 use crate::operator::admin::{AdminServer, Attached};
+use crate::operator::client_admin::OnCall;
 use crate::operator::membership::Membership;
 use crate::operator::metrics_server::MetricsServer;
-use crate::operator::on_call::OnCall;
 use crate::operator::ports::Sockets;
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
@@ -471,7 +471,7 @@ impl Server {
                 // A repair needs the other threads. A failure is handled below.
                 let _ = unpoisoned(files.lock()).ensure(Depth::Quick);
                 membership.iter().for_each(Membership::before_stop);
-                hand_over::before_stop(&dispatcher);
+                leadership_transfer::before_stop(&dispatcher);
                 None
             }
             End::Restore => {

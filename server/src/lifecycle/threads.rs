@@ -3,8 +3,8 @@
 
 use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
-use crate::clients::logins;
 use crate::clients::reactor::{Adopted, Helpers, Ports, Reactor, SharedReactor};
+use crate::clients::sasl_pool;
 use crate::clients::tasks::Tasks;
 use crate::disk::integrity::{FileGuard, SharedFileGuard};
 use crate::disk::milestones;
@@ -149,7 +149,7 @@ pub fn start_reactors(
     let helpers = Helpers {
         words: questions,
         handshakes,
-        logins: logins::start(threads, &dispatcher.services, tasks)?,
+        logins: sasl_pool::start(threads, &dispatcher.services, tasks)?,
     };
     let config = &dispatcher.services.config;
     // Limits count for each port, as in ZooKeeper.

@@ -16,13 +16,13 @@ use crate::disk::restore;
 use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, Wish};
 use crate::dispatch::services::Services;
+use crate::operator::client_admin::throttle::Gate;
+use crate::operator::client_admin::{self, OnCall, Operator, Order};
 use crate::operator::health;
 use crate::operator::https;
 use crate::operator::limits::Audience;
-use crate::operator::on_call::gate::Gate;
-use crate::operator::on_call::{self, OnCall, Operator, Order};
 use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
@@ -566,7 +566,7 @@ impl AdminServer {
             }
             let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
             info!("Leadership transfer requested by {}", request.peer);
-            if !hand_over::ask(&attached.dispatcher, wish) {
+            if !leadership_transfer::ask(&attached.dispatcher, wish) {
                 moves.take_back();
                 return Err((
                     409,
@@ -592,7 +592,7 @@ fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Respon
     let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
         |(status, error)| {
             let remedy = "authenticate as a user with ADMIN permission on /";
-            on_call::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
+            client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
         },
     );
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
@@ -604,10 +604,10 @@ fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Respon
 }
 
 /// Answers on one line, as the routes that share their responses with the command line do.
-fn one_line(outcome: Result<impl Serialize, on_call::Refusal>) -> Response {
+fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, to_line(&response) + "\n"),
-        Err(on_call::Refusal(status, error)) => {
+        Err(client_admin::Refusal(status, error)) => {
             json(status, to_line(&ErrorResponse::new(error)) + "\n")
         }
     }

@@ -5,12 +5,12 @@
 use crate::clients::connection::UnsentAnswer;
 use crate::clients::tasks::{Question, ReactorTask, Tasks};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, Wish};
 use crate::dispatch::status::Status;
 use crate::operator::views::Views;
 use log::warn;
 use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, may_be_long, render};
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::Seldom;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SendError};
@@ -117,7 +117,8 @@ impl FourLetterWords {
             Command::Ydld => (Wish::Follow, "yield leadership request"),
             _ => return None,
         };
-        let is_sent = self.views.is_serving().then(|| hand_over::ask(&self.dispatcher, wish))?;
+        let is_sent =
+            self.views.is_serving().then(|| leadership_transfer::ask(&self.dispatcher, wish))?;
         Some(if is_sent {
             format!("Sent {request} to leader.")
         } else {
@@ -149,7 +150,7 @@ impl FourLetterWords {
             );
         }
         if command == Command::Mntr {
-            text.extend_from_slice(crate::system::holds::lines().as_bytes());
+            text.extend_from_slice(crate::system::lock_profile::lines().as_bytes());
         }
         // As in ZooKeeper, each chunk counts as a packet, and the statistics in the answer do not
         // include it.
@@ -162,7 +163,7 @@ impl FourLetterWords {
         match question.command {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();
-                crate::system::holds::reset();
+                crate::system::lock_profile::reset();
                 self.dispatcher.core().forget_proposal_sizes();
             }
             Command::Crst => self.views.reset_connections(),

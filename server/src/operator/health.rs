@@ -8,7 +8,7 @@ use crate::operator::limits::{self, Audience};
 use crate::system::clock;
 use crate::tls;
 use log::{info, warn};
-use oxkeeper_monitor::health::keeper::MARKS;
+use oxkeeper_monitor::health::clickhouse::MARKS;
 use oxkeeper_monitor::health::{Facts, Finding, Health, Kind, ServiceFacts, Severity, shown_time};
 use oxkeeper_monitor::service_manager;
 use oxkeeper_proto::ZooKeeperVersion;

@@ -7,7 +7,7 @@ use log::warn;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
 use oxkeeper_monitor::admin::http::TlsPort;
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::Seldom;
 
 /// Returns the AdminServer's TLS settings, if enabled. As in ZooKeeper, it uses the quorum key
 /// store and trust store.

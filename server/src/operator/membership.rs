@@ -7,9 +7,9 @@ mod size_file;
 use super::loopback::{self, Change, ChangeError};
 use crate::clients::tasks::Tasks;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over;
+use crate::dispatch::leadership_transfer;
 use crate::peers::PeerSockets;
-use crate::peers::questions::Members;
+use crate::peers::rpc::Members;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -82,7 +82,7 @@ impl Membership {
 
     /// Delays a shutdown while this server, or another that needs its vote, leaves the voters.
     pub fn before_stop(&self) {
-        hand_over::set_stopping(&self.context.dispatcher, true);
+        leadership_transfer::set_stopping(&self.context.dispatcher, true);
         unpoisoned(self.context.state.lock()).stop(clock::now_ms());
         self.thread.unpark();
         let timeout = Duration::from_millis(STOP_TIMEOUT_MS);

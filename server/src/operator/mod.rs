@@ -4,6 +4,7 @@
 
 pub mod admin;
 mod certificates;
+pub mod client_admin;
 pub mod four_letter;
 pub mod health;
 mod https;
@@ -11,7 +12,6 @@ pub mod limits;
 mod loopback;
 pub mod membership;
 pub mod metrics_server;
-pub mod on_call;
 pub mod ports;
 mod slices;
 mod views;

@@ -9,7 +9,7 @@
 //! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
 //! only that connection, and the limits below bound memory use.
 
-pub(super) mod letters;
+pub(super) mod rpc_frame;
 
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
@@ -118,7 +118,7 @@ pub struct ElectionLinks {
     /// The heartbeats of this turn, which bounds them.
     beats: Vec<(Sid, Beat)>,
     /// The RPC frames of this turn.
-    letters: Vec<(Sid, letters::Letter)>,
+    letters: Vec<(Sid, rpc_frame::Letter)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     /// Servers that have refused a connection.
@@ -776,7 +776,7 @@ impl ElectionLinks {
                 self.beats.push((peer, beat));
                 continue;
             }
-            if let Some(letter) = letters::Letter::decode(message) {
+            if let Some(letter) = rpc_frame::Letter::decode(message) {
                 self.letters.push((peer, letter));
                 continue;
             }

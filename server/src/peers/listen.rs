@@ -4,7 +4,7 @@
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
 use log::warn;
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::Seldom;
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_net::{DescriptorSupply, Listener};

@@ -5,41 +5,42 @@
 //! connection, and `connection` lists their stages.
 //!
 //! The peer thread reads packets and passes them to the core in batches. Most packets are sent by
-//! the thread that produced them. The election connections have their own thread (`beats`).
+//! the thread that produced them. The election connections have their own thread
+//! (`election_thread`).
 
-mod beats;
 mod connection;
 mod dial;
 pub mod election_links;
+mod election_thread;
 mod handshakes;
 pub mod link;
 pub mod links;
 mod listen;
-mod logins;
 pub mod loopback;
 mod names;
 pub mod probe;
 mod progress;
-pub mod questions;
 mod readers;
+pub mod rpc;
+mod sasl;
 pub mod security;
 mod stages;
 pub mod traffic;
 mod transport;
 
-use crate::system::pulse::Pulse;
-use beats::{Beats, SharedElection};
+use crate::system::pause_detector::Pulse;
 use connection::{Connection, SocketOptions, Tokens};
 use dial::{Attempts, DialEvent, DialOptions, Dialer};
 use election_links::{ElectionLinks, LinkChange};
+use election_thread::{Beats, SharedElection};
 use handshakes::{Finished, Handshakes, Port};
 use link::Link;
 use links::{Links, Task};
 use listen::{ListenEvent, ListenOptions, Listeners};
 use log::{debug, error, info, warn};
 use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::log_limiter::Seldom;
 use oxkeeper_monitor::metrics::Metrics;
-use oxkeeper_monitor::seldom::Seldom;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Events, Poll, Token};

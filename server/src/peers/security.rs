@@ -1,6 +1,6 @@
 //! Loads the TLS and SASL settings for connections between servers.
 
-use super::logins::Logins;
+use super::sasl::Logins;
 use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ServerConfig;

@@ -2,7 +2,7 @@
 //! It runs on its own thread.
 
 use super::connection::Connection;
-use super::logins::Logins;
+use super::sasl::Logins;
 use super::security::{LinkSecurity, LinkTls};
 use crate::tls::{Phase, Session, SessionError};
 use log::{info, warn};

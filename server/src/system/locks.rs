@@ -7,7 +7,7 @@
 //! tree. A waiting writer blocks new readers of the tree, including the core's holder, so three
 //! threads can deadlock. Debug builds assert against this.
 
-use crate::system::holds::{Lock, Timed};
+use crate::system::lock_profile::{Lock, Timed};
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 
 pub mod clock;
 pub mod failure;
-pub mod holds;
+pub mod lock_profile;
 pub mod locks;
-pub mod pulse;
+pub mod pause_detector;
 pub mod thread_group;

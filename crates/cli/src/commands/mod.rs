@@ -2,15 +2,15 @@
 //! read it, too.
 
 mod acl;
+mod admin_rpc;
 mod configuration;
+mod disconnect;
 mod export_file;
-mod inquiry;
 mod interrupt;
 mod json_objects;
 mod quota;
 mod read;
 mod sequences;
-mod stopping;
 mod subtree;
 mod walk;
 mod watch;
@@ -512,7 +512,7 @@ pub const OURS: &[Command] = &[
         "session|address[:port]",
         &[],
         Arity::Exactly(2),
-        stopping::disconnect,
+        disconnect::disconnect,
     ),
     Command {
         explains_options: true,
@@ -522,7 +522,7 @@ pub const OURS: &[Command] = &[
             "[-f] session",
             &[flag("f", "Close it immediately, even if the client still relies on its locks")],
             Arity::Exactly(2),
-            stopping::end_session,
+            disconnect::end_session,
         )
     },
     Command {

@@ -1,10 +1,11 @@
 //! Commands for subtrees that Java's zkCli does not have: `tree`, `export` and `import`.
 //!
 //! An export is not atomic: it may include concurrent changes. [`mod@export`] describes the file,
-//! [`mod@import`] creates its znodes, and [`keeper`] deals with the znodes of ClickHouse Keeper.
+//! [`mod@import`] creates its znodes, and [`clickhouse`] deals with the znodes of ClickHouse
+//! Keeper.
 
+mod clickhouse;
 mod import;
-mod keeper;
 mod plan;
 mod report;
 mod window;

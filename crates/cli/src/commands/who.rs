@@ -1,14 +1,14 @@
 //! `who`: shows a lock's holder, waiters and watchers. On servers without this extension it falls
 //! back to ordinary reads, which reveal the owning sessions but not their connections.
 
-use super::inquiry::{self, cell, client_cells, list, optional, span, table};
+use super::admin_rpc::{self, cell, client_cells, list, optional, span, table};
 use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
 use crate::path;
 use oxkeeper_admin_api::on_call::{Inquiry, Owner, Watcher, Who};
 use oxkeeper_admin_api::{ErrorResponse, Session, to_value};
 use oxkeeper_driver::client::{Operation, reply, wire_text};
-use oxkeeper_proto::lock_order::{Roles, Ticket};
+use oxkeeper_proto::lock_recipe::{Roles, Ticket};
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, SessionId};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -26,14 +26,14 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     let whole =
         if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
     let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-    let mut answer = match inquiry::send(context, &Inquiry::Who { path: whole })? {
+    let mut answer = match admin_rpc::send(context, &Inquiry::Who { path: whole })? {
         Some(Err(ErrorResponse { status: Some(404), .. })) => {
             return Err(refused(ErrorCode::NO_NODE));
         }
         Some(Err(ErrorResponse { status: Some(403), .. })) => {
             return Err(refused(ErrorCode::NO_AUTH));
         }
-        Some(answer) => without_chroot(inquiry::granted(answer)?, &chroot),
+        Some(answer) => without_chroot(admin_rpc::granted(answer)?, &chroot),
         None => from_tree(context, path)?,
     };
     // The id of a session begins with the number of the member that has opened it.
@@ -164,7 +164,7 @@ fn lines(answer: &Who) -> Vec<String> {
                 .to_owned(),
         );
     }
-    lines.extend(inquiry::missing_members(&answer.missing));
+    lines.extend(admin_rpc::missing_members(&answer.missing));
     if ephemerals.iter().any(|row| row.is_connected.is_none() && row.opened_on.is_some()) {
         lines.push(
             "A ? marks the server that created the session. The client may have moved since."

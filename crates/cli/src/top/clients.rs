@@ -1,7 +1,7 @@
 //! The client table of `top`: resource usage per connection, sorted by the selected column.
 
-use super::picture::{latency, short};
-use super::question::{Client, Server, Usage};
+use super::frame::{latency, short};
+use super::polling::{Client, Server, Usage};
 use super::table::{Column, shortened};
 
 /// What the clients are sorted by.

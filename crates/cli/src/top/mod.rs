@@ -1,12 +1,12 @@
 //! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the
 //! busiest paths and clients.
 //!
-//! `question` asks the servers, `picture` formats the answers with `clients` and `table`, and this
+//! `polling` asks the servers, `frame` formats the answers with `clients` and `table`, and this
 //! module handles time, keys and the terminal. No session is needed.
 
 mod clients;
-mod picture;
-mod question;
+mod frame;
+mod polling;
 mod table;
 
 use crate::ask::{self, AdminPort};
@@ -14,10 +14,10 @@ use crate::failure::Failure;
 use crate::invocation::security_of_admin_servers;
 use crate::text;
 use clients::Sort;
+use frame::Picture;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
-use picture::Picture;
-use question::Server;
+use polling::Server;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{Read, Write};
@@ -82,7 +82,7 @@ pub fn run(
         port: ports.get(at).or(ports.last()).copied().unwrap_or(ask::ADMIN_PORT),
         security: security.clone(),
     };
-    let mut servers: Vec<Server> = question::servers(servers)
+    let mut servers: Vec<Server> = polling::servers(servers)
         .into_iter()
         .enumerate()
         .map(|(at, name)| Server::new(name, admin(at)))
@@ -108,7 +108,7 @@ fn print_pictures(
         if printed > 0 {
             std::thread::sleep(interval);
         }
-        question::ask_all(servers);
+        polling::ask_all(servers);
         if let Some(reason) = nobody_answers(servers) {
             return Err(Failure::refused(reason));
         }
@@ -173,7 +173,7 @@ fn show(
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;
-        question::ask_all(servers);
+        polling::ask_all(servers);
         draw(servers, interval, sort);
         shown += 1;
         loop {

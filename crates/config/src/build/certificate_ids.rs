@@ -7,7 +7,7 @@ use oxkeeper_keystore::{AlternativeId, NameKind};
 use super::Loader;
 use crate::key::Key;
 use crate::rows;
-use crate::wishes::Wish;
+use crate::security_requests::Wish;
 
 impl Loader {
     /// Returns `None` if the subject is the identity, or if `problems` has a new one.

@@ -7,16 +7,16 @@
 //! be spawned, the accepting thread serves the request, so that health probes still work.
 
 pub mod pause;
-mod places;
+mod slots;
 mod wire;
 
 pub use wire::Body;
 
-use crate::seldom::Seldom;
+use crate::log_limiter::Seldom;
 use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorSupply;
 use pause::Busy;
-use places::{Place, Places, Urgency};
+use slots::{Place, Places, Urgency};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};

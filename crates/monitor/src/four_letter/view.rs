@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use oxkeeper_java_text::Zone;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_replica::core::CoreCounts;
 pub use oxkeeper_replica::java_address::JavaAddress;

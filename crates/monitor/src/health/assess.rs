@@ -8,7 +8,7 @@ mod versions;
 
 use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
-use super::{certificates, keeper};
+use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
 use oxkeeper_tls::Misfit;
@@ -149,8 +149,8 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         }),
     );
     if !facts.keeper_marks.is_empty() {
-        let what = keeper::text(&facts.keeper_marks);
-        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, keeper::REMEDY));
+        let what = clickhouse::text(&facts.keeper_marks);
+        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, clickhouse::REMEDY));
     }
     drafts.extend(versions::newer_data(facts));
     drafts.extend(terms(facts));

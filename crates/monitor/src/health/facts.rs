@@ -3,7 +3,7 @@
 
 use super::Kind;
 use super::certificates::Credentials;
-use oxkeeper_config::wishes::Wish;
+use oxkeeper_config::security_requests::Wish;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tls::Misfit;
@@ -84,7 +84,7 @@ pub struct Facts {
     pub misfits: Vec<Misfit>,
     /// Security settings that are configured but not enforced.
     pub dropped: Vec<Wish>,
-    /// Those of [`super::keeper::MARKS`] that the tree has.
+    /// Those of [`super::clickhouse::MARKS`] that the tree has.
     pub keeper_marks: Vec<&'static str>,
     /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.
     pub has_newer_znodes: bool,

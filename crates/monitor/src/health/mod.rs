@@ -5,8 +5,8 @@
 
 mod assess;
 pub mod certificates;
+pub mod clickhouse;
 mod facts;
-pub mod keeper;
 mod ports;
 mod text;
 mod units;

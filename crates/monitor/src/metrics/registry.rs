@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use super::histogram::{Distribution, Histogram, Merged};
 use super::number::average;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
-use crate::seldom::Seldom;
+use crate::log_limiter::Seldom;
 
 use Ordering::{Acquire, Relaxed, Release};
 

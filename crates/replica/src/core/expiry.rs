@@ -8,7 +8,7 @@
 //! proposed. When thousands are due at once, a client that returns before its batch keeps its
 //! session.
 
-use super::turns::Window;
+use super::scheduler::Window;
 use super::{Core, Role};
 use crate::request::Now;
 use crate::sessions::SessionTracker;

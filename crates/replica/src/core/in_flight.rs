@@ -2,7 +2,7 @@
 //! which client gets the reply. Replies leave the queue in FIFO order, even those that need no
 //! commit.
 
-use super::turns::Share;
+use super::scheduler::Share;
 use crate::apply::Origin;
 use crate::request::{ConnId, Identities, Write};
 use bytes::Bytes;

@@ -7,8 +7,8 @@
 use super::downgrade::Downgrade;
 use super::{Awaits, Core, InFlight, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
-use crate::outcome;
 use crate::request::{ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi};
+use crate::txn_match;
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::collections::HashMap;
@@ -232,7 +232,7 @@ impl Core {
         // A ZooKeeper server uses the client's xids as cxids even after the session has moved
         // there, so session and cxid can match by accident.
         let is_strange =
-            entry.as_ref().is_some_and(|entry| !outcome::fits(entry.op(), &entry.body, &payload));
+            entry.as_ref().is_some_and(|entry| !txn_match::fits(entry.op(), &entry.body, &payload));
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
         let mut close = origin.take_if(|_| is_moved || is_strange).map(|origin| origin.connection);

@@ -16,56 +16,56 @@
 //! | `leading` | leader or standalone server: sessions, proposals and commits |
 //! | `preparer`, `ephemerals` | how a leader turns writes into transactions |
 //! | `learning` | a follower or observer: writes go to the leader |
-//! | `keeping` | keeping clients connected during a failover |
-//! | `reading` | read-only mode |
-//! | `handing_over` | requests during a leadership transfer |
+//! | `failover` | keeping clients connected during a failover |
+//! | `read_only` | read-only mode |
+//! | `leadership_transfer` | requests during a leadership transfer |
 //! | `reloading` | exporting and importing sessions for a reload |
-//! | `turns` | fair scheduling of heavy writes |
+//! | `scheduler` | fair scheduling of heavy writes |
 //! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
-//! | `returning` | clients that resume their sessions |
+//! | `reconnect` | clients that resume their sessions |
 //! | `cxids` | matching transactions to client requests |
 //! | `incoming` | validating transactions from other servers |
 //!
 //! [`oxkeeper_zab::Peer`] decides who leads and what is committed.
 
+mod clickhouse;
 mod clients;
 mod cxids;
 mod downgrade;
 mod encoder;
 mod ephemerals;
 mod expiry;
-mod handing_over;
+mod failover;
 mod in_flight;
 mod incoming;
 mod interface;
-mod keeper;
-mod keeping;
+mod leadership_transfer;
 mod leading;
 mod learning;
 mod local;
 mod outputs;
 mod preparer;
-mod reading;
+mod read_only;
+mod reconnect;
 mod reloading;
-mod returning;
 mod role;
-mod turns;
+mod scheduler;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
-pub use turns::Slices;
+pub use scheduler::Slices;
 
 use self::clients::Clients;
 use self::cxids::Cxids;
 use self::expiry::SessionClock;
-use self::handing_over::Held;
+use self::failover::Keeping;
 use self::in_flight::{Awaits, InFlight};
-use self::keeping::Keeping;
+use self::leadership_transfer::Held;
 use self::leading::LearnerRequest;
 use self::learning::Learning;
 use self::outputs::Outputs;
 use self::role::Role;
-use self::turns::Turns;
+use self::scheduler::Turns;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
 use crate::prepare::{OverQuota, refusal};
@@ -89,7 +89,7 @@ pub struct Core {
     clients: Clients,
     keeping: Keeping,
     cxids: Cxids,
-    dialect: Arc<crate::keeper::Dialect>,
+    dialect: Arc<crate::clickhouse::Dialect>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// When reads are served if no leader is found before, in monotonic milliseconds.

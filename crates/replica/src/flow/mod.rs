@@ -11,26 +11,26 @@
 //! | `budget` | the server's memory budget for that output |
 //! | `review` | the periodic check of waiting connections |
 //! | `eviction` | which of them are closed over the budget |
-//! | `pace` | time slices |
-//! | `forecast` | the cost of a request before it runs |
+//! | `time_slice` | time slices |
+//! | `cost` | the cost of a request before it runs |
 
 mod budget;
+pub(crate) mod cost;
 mod eviction;
-pub(crate) mod forecast;
 mod liveness;
 mod output;
-pub(crate) mod pace;
 mod pipeline;
 mod review;
 mod throttle;
+pub(crate) mod time_slice;
 
 pub use budget::{Budget, Pressure};
 pub use eviction::Eviction;
 pub use output::{Ledger, Output, Retained, Sent};
-pub use pace::SLICE_US;
 pub(crate) use pipeline::Pipeline;
 pub use review::{Action, SendAttempt};
 pub(crate) use throttle::{Client, Delayed};
+pub use time_slice::SLICE_US;
 
 use crate::limits::{Limits, Load};
 use crate::request::Parked;
@@ -403,7 +403,7 @@ impl FlowControl {
         if matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
             return None;
         }
-        Some(forecast::exact_reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
+        Some(cost::exact_reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
     }
 
     /// Takes the first parked read and what it has waited for, unless it has to wait for memory.

@@ -6,7 +6,7 @@
 //! *drain*: the connection is paused, and the front answers the read in a slice of its own.
 
 use super::Wait;
-use super::forecast::Payload;
+use super::cost::Payload;
 use crate::limits::Load;
 use crate::request::Parked;
 use std::collections::VecDeque;

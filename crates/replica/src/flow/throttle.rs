@@ -3,7 +3,7 @@
 //! A delayed request waits here with those behind it, and the connection is read ahead, so that its
 //! pings arrive. They show that the client is alive.
 
-use super::forecast;
+use super::cost;
 use super::liveness::Liveness;
 use crate::limits::Limits;
 use crate::limits::rates::{RuleSet, Subject, Usage};
@@ -247,7 +247,7 @@ impl Throttle {
             return;
         }
         let mut count = 0;
-        forecast::weighed_operations(Some(tree), op, body, |op, path, znodes| {
+        cost::weighed_operations(Some(tree), op, body, |op, path, znodes| {
             count += znodes as u64;
             let of_path = of_paths.iter().filter(|at| all[**at].rule.subject.covers_path(path));
             for &at in own.iter().chain(of_path) {
@@ -260,8 +260,8 @@ impl Throttle {
                 *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += znodes as u64;
                 if all[at].rule.bytes.is_some() {
                     let payload_bytes = match op {
-                        OpCode::GET_EPHEMERALS => forecast::reply_bytes(tree, session, op, body),
-                        _ => forecast::payload_bytes(tree, op, path),
+                        OpCode::GET_EPHEMERALS => cost::reply_bytes(tree, session, op, body),
+                        _ => cost::payload_bytes(tree, op, path),
                     };
                     usage.bytes += (REPLY_BYTES + payload_bytes) as u64;
                 }

@@ -75,7 +75,7 @@ impl Front {
     pub fn identify(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
         identities.into_iter().for_each(|identity| add_identity(known, identity));
-        self.tell_witness(slot, super::witness::Sighting::Identified);
+        self.tell_witness(slot, super::session_listener::Sighting::Identified);
     }
 
     /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
@@ -113,7 +113,7 @@ impl Front {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
                 if connection.identities.len() > known {
-                    self.tell_witness(slot, super::witness::Sighting::Identified);
+                    self.tell_witness(slot, super::session_listener::Sighting::Identified);
                 }
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);

@@ -2,7 +2,7 @@
 //! a rate limit has delayed.
 
 use super::{Context, Flow, Front, Outlets, Stage};
-use crate::flow::pace::EFFORT_BYTES;
+use crate::flow::time_slice::EFFORT_BYTES;
 use crate::flow::{Delayed, Wait};
 use crate::request::Now;
 use oxkeeper_proto::records::RequestHeader;

@@ -4,7 +4,7 @@
 use super::ConnectionStats;
 use super::liveness::LastTouch;
 use crate::flow::Client;
-use crate::flow::pace::{COSTLY, Pace};
+use crate::flow::time_slice::{COSTLY, Pace};
 use crate::inbox::FrontShared;
 use crate::request::{Identities, Now};
 use bytes::Bytes;
@@ -51,7 +51,7 @@ pub(super) struct Connection {
     /// Whether the client has closed its side. What it has sent before may be unread.
     pub has_left: bool,
     /// The flags of the ClickHouse Keeper dialect that it has read.
-    pub keeper: oxkeeper_proto::keeper::Features,
+    pub keeper: oxkeeper_proto::clickhouse::Features,
     pub last_touch: LastTouch,
     /// The connect request while it waits for a leader.
     pub request: Option<Box<[u8]>>,

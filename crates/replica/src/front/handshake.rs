@@ -2,7 +2,7 @@
 //! seen zxid, password), asks the core to create or resume the session, and sends the
 //! `ConnectResponse`.
 
-use super::leases::Admission;
+use super::lease::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
@@ -226,7 +226,7 @@ impl Front {
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outlets.resume(id.slot);
-            self.tell_witness(id.slot, super::witness::Sighting::Connected);
+            self.tell_witness(id.slot, super::session_listener::Sighting::Connected);
         } else {
             info!(
                 "Invalid session {} for client {}, probably expired",

@@ -19,35 +19,35 @@
 //!
 //! [`crate::flow`] decides what has to wait.
 
+mod admin;
 mod authentication;
 mod backlog;
+mod clickhouse;
 mod connections;
 mod events;
 mod handshake;
-mod keeper;
-mod leases;
+mod lease;
 mod liveness;
 mod long_frames;
-mod on_call;
 mod reloading;
 mod replies;
 mod requests;
 mod sending;
+pub mod session_listener;
 mod slow;
 mod statistics;
 mod waiting;
-pub mod witness;
 
+pub use admin::{Inquiry, closer, is_closer};
 pub use authentication::LoginStep;
 pub use long_frames::LongFrame;
-pub use on_call::{Inquiry, closer, is_closer};
 pub use slow::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
-use crate::flow::pace::{self, Pace};
+use crate::flow::time_slice::{self, Pace};
 use crate::flow::{FlowControl, Retained, Wait};
 use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
@@ -58,7 +58,7 @@ use authentication::Exchanges;
 use connections::{Connection, Connections, Stage};
 use core::net::SocketAddr;
 use events::Runs;
-use leases::LeaseView;
+use lease::LeaseView;
 use oxkeeper_auth::Schemes;
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::SessionId;
@@ -155,8 +155,8 @@ pub struct Front {
     submissions: Vec<Input>,
     runs: Runs,
     exchanges: Exchanges,
-    keeper: keeper::Keeper,
-    on_call: on_call::OnCall,
+    keeper: clickhouse::Keeper,
+    on_call: admin::OnCall,
     stats: FrontStats,
     logs: Logs,
     gates: Gates,
@@ -166,7 +166,7 @@ pub struct Front {
 /// The optional logs of what clients do.
 struct Logs {
     audit: Option<Auditor>,
-    witness: Option<Arc<dyn witness::Witness>>,
+    witness: Option<Arc<dyn session_listener::Witness>>,
     /// Slower requests are logged.
     slow_above_ms: u64,
 }
@@ -345,7 +345,7 @@ impl Front {
         out: &mut Vec<u8>,
     ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
-        self.pace.spend(1 + bytes.len() / pace::EFFORT_BYTES);
+        self.pace.spend(1 + bytes.len() / time_slice::EFFORT_BYTES);
         let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
@@ -363,7 +363,7 @@ impl Front {
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
         if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
-            self.tell_witness(slot, witness::Sighting::Disconnected);
+            self.tell_witness(slot, session_listener::Sighting::Disconnected);
         }
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];

@@ -11,7 +11,7 @@ use crate::frame;
 use crate::inbox::Service;
 use crate::reload::{self, Busy, ParkedRead, Paths, Serving, State, Tolerance};
 use crate::request::{ConnId, Now, Parked};
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use std::sync::Arc;

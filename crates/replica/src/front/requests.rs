@@ -6,8 +6,8 @@
 
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::core::Input;
-use crate::flow::pace::{COSTLY, EFFORT_BYTES};
-use crate::flow::{Pressure, forecast};
+use crate::flow::time_slice::{COSTLY, EFFORT_BYTES};
+use crate::flow::{Pressure, cost};
 use crate::frame;
 use crate::inbox::{Answered, Service};
 use crate::java_address::JavaAddress;
@@ -133,7 +133,7 @@ impl Front {
     fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
         let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
         let connection = &self.connections[slot as usize];
-        let reply_bytes = forecast::reply_bytes(context.tree, connection.session, op.into(), body);
+        let reply_bytes = cost::reply_bytes(context.tree, connection.session, op.into(), body);
         self.pace.spend(body.len() / EFFORT_BYTES);
         let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
         let read = Parked { xid, op, body: body.to_vec(), identities, received_ms };
@@ -294,7 +294,7 @@ impl Front {
         }));
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
-            self.tell_witness(context.slot, super::witness::Sighting::Closed);
+            self.tell_witness(context.slot, super::session_listener::Sighting::Closed);
             return Flow::Pause;
         }
         self.check_credit(context.slot)

@@ -2,7 +2,7 @@
 //! reason for the delay.
 
 use super::Front;
-use crate::flow::{Wait, forecast};
+use crate::flow::{Wait, cost};
 use core::net::SocketAddr;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_proto::{OpCode, SessionId};
@@ -59,7 +59,7 @@ impl Front {
             others = slowest.others;
         }
         let mut path = String::new();
-        forecast::operations(op, request, |_, part| {
+        cost::operations(op, request, |_, part| {
             if path.is_empty() {
                 // The path is unchecked, and a line break in it would forge a line of the log.
                 let start: String = part.chars().take(MAX_PATH_CHARS).collect();

@@ -2,7 +2,7 @@
 //! through their reconnect back-off. The connection limits bound the queue. An entry is dropped
 //! when its client disconnects or its session timeout passes.
 
-use super::leases::Admission;
+use super::lease::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::{ConnId, Now};

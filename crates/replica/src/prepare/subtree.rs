@@ -6,7 +6,7 @@
 //! the limit of its request, and ClickHouse then deletes the subtree piece by piece.
 
 use super::Preparation;
-use crate::keeper::{MAX_REMOVAL_BYTES, max_removal_bytes};
+use crate::clickhouse::{MAX_REMOVAL_BYTES, max_removal_bytes};
 use crate::refusals::Reason;
 use crate::request::{KeeperWrite, Part};
 use oxkeeper_proto::{ErrorCode, perms};

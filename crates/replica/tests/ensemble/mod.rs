@@ -1,7 +1,7 @@
 //! An ensemble of three members in one thread, without files. Packets arrive at once; tests can
 //! stall a member or its log and set its clock.
 
-mod keeper;
+mod clickhouse;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};

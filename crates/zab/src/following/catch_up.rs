@@ -3,9 +3,9 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
-use crate::feeding::Feeding;
 use crate::history::Lookup;
 use crate::lineage::compare_epochs;
+use crate::observer_master::Feeding;
 use crate::output::{Output, PeerStep, RoleChange};
 use crate::packet::{self, Answer, Heartbeat, Packet, PacketKind};
 use crate::peer::LearnerPort;

@@ -2,10 +2,10 @@
 //! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
+use crate::lease::timeout::HEARTBEAT_MS;
 use crate::notification::Notification;
 use crate::quorum::Sid;
 use crate::shared::{LEADER_TIMED_OUT, Reason};
-use crate::silence::HEARTBEAT_MS;
 use crate::waiting::JoinStep;
 use oxkeeper_proto::mutant;
 

@@ -2,12 +2,12 @@
 
 use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
 use crate::config::Config;
-use crate::feeding::Feeding;
+use crate::lease::state::Vitals;
+use crate::observer_master::Feeding;
 use crate::old_learners::SyncFailures;
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
-use crate::vitals::Vitals;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{Standing, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -89,7 +89,12 @@ impl Client {
         let Some((code, body)) = request else { return false };
         let read = Reading { path: String::new(), what: What::Keeper, watch: false };
         let operation = Operation::Raw { op: OpCode(code), body: &body, watch: None };
-        self.submit(now_ms, &operation, OpCode(code), keeper::op::is_read(code).then_some(read));
+        self.submit(
+            now_ms,
+            &operation,
+            OpCode(code),
+            clickhouse::op::is_read(code).then_some(read),
+        );
         let learned = self.drain(now_ms);
         assert_eq!(learned, [], "a request alone shows nothing");
         true

@@ -92,7 +92,10 @@ impl Cluster {
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
-            (is_rejoining && crate::client::keeper::is_mixed(self.scenario.seed), "other features"),
+            (
+                is_rejoining && crate::client::clickhouse::is_mixed(self.scenario.seed),
+                "other features",
+            ),
             (is_promoted, "its requests went through an observer master"),
             (member.is_read_only(), "read-only mode"),
         ];

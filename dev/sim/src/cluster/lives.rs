@@ -108,7 +108,7 @@ impl Cluster {
             let silence_ms =
                 if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
             let clickhouse_enabled = self.hosts[host].javas_life.is_none()
-                && crate::client::keeper::is_in_life(seed, draw);
+                && crate::client::clickhouse::is_in_life(seed, draw);
             let strain = (self.scenario.strain && !self.is_healing)
                 .then_some(self.scenario.seed ^ now.mono_ms << 8 ^ host as u64);
             let started = Member::start(

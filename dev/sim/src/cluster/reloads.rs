@@ -245,7 +245,7 @@ impl Cluster {
     fn must_stay(&self, holder: &Holder) -> bool {
         let options = &self.options;
         holder.timeout_ms >= UNNOTICED_MS
-            && !crate::client::keeper::is_mixed(self.scenario.seed)
+            && !crate::client::clickhouse::is_mixed(self.scenario.seed)
             && !options.force_snapshot_sync
             && options.read_only_after_ms.is_none_or(|after_ms| after_ms >= QUIET_BOUND_MS)
     }

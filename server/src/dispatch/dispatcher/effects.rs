@@ -6,7 +6,7 @@
 
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
-use crate::dispatch::recording::being_synchronised;
+use crate::dispatch::write_metrics::being_synchronised;
 use crate::peers::link::Link;
 use crate::peers::links::Task;
 use crate::system::locks::unpoisoned;

@@ -6,7 +6,7 @@
 //! Both messages are JSON, and later releases may only add fields.
 
 use super::origin::{CHECK_FLAG, Program, cannot_run};
-use super::{Orders, Refusal, ensemble, parcel, ports};
+use super::{Orders, Refusal, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
@@ -48,8 +48,8 @@ pub fn question(
     let election = config.ensemble.as_ref().map(|own| ensemble::election_ports(own, members));
     json!({
         "state": reload::VERSION,
-        "parcel": parcel::VERSION,
-        "content": content.map(parcel::to_text),
+        "parcel": handoff::VERSION,
+        "content": content.map(handoff::to_text),
         "are_files_verified": true,
         "fixed": fixed(config),
         "ports": held.collect::<Vec<_>>(),
@@ -181,7 +181,7 @@ pub fn answer(request: Request) {
 }
 
 fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
-    request.content = parcel::from_text(&question["content"]);
+    request.content = handoff::from_text(&question["content"]);
     let Loaded { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
@@ -192,7 +192,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
     if !version("state").is_some_and(reload::understands)
-        || version("parcel") != Some(parcel::VERSION)
+        || version("parcel") != Some(handoff::VERSION)
     {
         return Err(Refusal::Restart(format!(
             "the new binary does not support this server's reload state format (version {}.{})",
@@ -200,7 +200,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
         )));
     }
     let now = fixed(&config);
-    let pairs = parcel::list(&question["fixed"]).iter().zip(parcel::list(&now));
+    let pairs = handoff::list(&question["fixed"]).iter().zip(handoff::list(&now));
     let Some((before, now)) = pairs.into_iter().find(|(before, now)| before != now) else {
         return Ok(());
     };
@@ -225,7 +225,7 @@ fn verify_files(question: &Value) -> Result<(), String> {
 fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
     let mut held: Vec<(String, SocketAddr)> =
-        parcel::list(&question["ports"]).iter().filter_map(port).collect();
+        handoff::list(&question["ports"]).iter().filter_map(port).collect();
     // An ensemble member can start without its AdminServer, but a reload must not lose a working
     // one.
     let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);

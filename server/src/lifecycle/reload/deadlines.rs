@@ -4,7 +4,7 @@
 //! A watchdog thread does this both before and after the exec. The state file begins with a table
 //! of sockets and deadlines, so that the new binary can start its watchdog before parsing the rest.
 
-use super::parcel;
+use super::handoff;
 use crate::system::clock;
 use oxkeeper_kernel::exec::inherit;
 use oxkeeper_replica::reload::State;
@@ -28,14 +28,14 @@ pub struct Table(Vec<(RawFd, u64)>);
 impl Table {
     pub fn of(state: &State) -> io::Result<Self> {
         let rows = state.connections.iter();
-        let rows = rows.map(|it| Some((parcel::decode_socket(&it.extra)?.0, it.deadline_ms)));
+        let rows = rows.map(|it| Some((handoff::decode_socket(&it.extra)?.0, it.deadline_ms)));
         rows.collect::<Option<_>>().map(Self).ok_or(io::ErrorKind::InvalidData.into())
     }
 
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&MAGIC)?;
         out.write_all(&((self.0.len() * ROW_BYTES) as u64).to_be_bytes())?;
-        self.0.iter().try_for_each(|row| out.write_all(&parcel::encode_socket(row.0, row.1)))
+        self.0.iter().try_for_each(|row| out.write_all(&handoff::encode_socket(row.0, row.1)))
     }
 
     /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
@@ -44,7 +44,7 @@ impl Table {
         file.read_exact(head.as_flattened_mut())?;
         let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
         file.take(u64::from_be_bytes(length)).read_to_end(&mut rows)?;
-        Ok(Some(Self(rows.chunks(ROW_BYTES).filter_map(parcel::decode_socket).collect())))
+        Ok(Some(Self(rows.chunks(ROW_BYTES).filter_map(handoff::decode_socket).collect())))
     }
 }
 

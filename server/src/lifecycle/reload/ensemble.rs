@@ -1,7 +1,7 @@
 //! The pre-reload checks for an ensemble member: with the new configuration, it must be able to
 //! bind its election port, and to connect and authenticate to the leader.
 
-use super::parcel;
+use super::handoff;
 use super::ports::{self, Wanted};
 use crate::peers::probe;
 use crate::peers::security::LinkSecurity;
@@ -33,7 +33,7 @@ pub fn describe_leader(members: &Config, leader: Sid) -> Value {
 
 /// Returns the election ports of the running server.
 pub fn held_ports(question: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
-    parcel::list(&question["election_ports"]).iter().filter_map(|held| {
+    handoff::list(&question["election_ports"]).iter().filter_map(|held| {
         let (host, port) = (held[0].as_str()?, held[1].as_u64()?.try_into().ok()?);
         // The port is held even if its host name no longer resolves.
         let anywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
@@ -76,7 +76,7 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     // Only a changed election port is tried: an ensemble can work with one direction blocked.
     any_of(addresses(&ensemble.reached().0, Sid(id)), |address| {
         let is_same =
-            parcel::list(&leader["election_ports"]).contains(&address.election_port.into());
+            handoff::list(&leader["election_ports"]).contains(&address.election_port.into());
         if is_same { Ok(()) } else { connect(address.election(), None) }
     })
 }

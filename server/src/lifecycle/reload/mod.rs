@@ -8,47 +8,47 @@
 //! | module | content |
 //! |---|---|
 //! | `origin` | the original command line, and the binary to execute |
-//! | `orders` | signal handling across the exec |
-//! | `callers` | the control socket of `oxkeeper reload` |
+//! | `signal_handling` | signal handling across the exec |
+//! | `control_socket` | the control socket of `oxkeeper reload` |
 //! | `check` | the pre-reload check, which runs the new binary as a child |
 //! | `ensemble` | additional checks for ensemble members |
 //! | `pause` | the estimate of how long clients will wait |
-//! | `giving` | the steps before the exec |
-//! | `parcel` | the process-level state that is passed on |
+//! | `export` | the steps before the exec |
+//! | `handoff` | the process-level state that is passed on |
 //! | `deadlines` | disconnects clients before their sessions can expire |
-//! | `taking` | the steps after the exec |
+//! | `import` | the steps after the exec |
 //! | `ports` | reuse of listening sockets |
-//! | `admission` | revalidation of authenticated connections |
+//! | `revalidation` | revalidation of authenticated connections |
 
-mod admission;
-mod callers;
 mod check;
+mod control_socket;
 mod deadlines;
 mod ensemble;
-mod giving;
-mod orders;
+mod export;
+mod handoff;
+mod import;
 mod origin;
-mod parcel;
 mod pause;
 mod ports;
-mod taking;
+mod revalidation;
+mod signal_handling;
 
-pub use callers::{Outcome, request_reload};
 pub use check::answer as answer_check;
-pub use giving::Running;
-pub use orders::{End, Orders};
+pub use control_socket::{Outcome, request_reload};
+pub use export::Running;
+pub use import::{Heritage, Taken};
 pub use origin::{CHECK_FLAG, Origin};
 pub use pause::{Load, Speed};
-pub use taking::{Heritage, Taken};
+pub use signal_handling::{End, Orders};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;
 use crate::system::failure::Failure;
-use callers::Callers;
+use control_socket::Callers;
 use log::warn;
-use orders::Receiver;
 use oxkeeper_monitor::service_manager;
 use rustix::time::ClockId;
+use signal_handling::Receiver;
 use signal_hook::iterator::Signals;
 use std::fmt;
 
@@ -128,9 +128,9 @@ impl Reloader {
         service_manager::reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),
         );
-        let Err(refusal) = giving::hand_over(self, server, orders, &callers);
+        let Err(refusal) = export::hand_over(self, server, orders, &callers);
         warn!("Reload refused: {refusal}");
         service_manager::not_reloaded();
-        callers::tell(callers, &Outcome::refused(&refusal));
+        control_socket::tell(callers, &Outcome::refused(&refusal));
     }
 }

@@ -3,23 +3,23 @@
 //! | module | routes |
 //! |---|---|
 //! | `overview` | `overview`, `watches`: statistics of this server |
-//! | [`on_call`](crate::operator::on_call) | `ensemble_clients`, `session`, `who`: clients |
+//! | [`crate::operator::client_admin`] | `ensemble_clients`, `session`, `who`: clients |
 //! | `changes` | `changes`: the change history of a znode |
 //! | `barrier` | access control for that history |
-//! | `history` | `history`: metrics and events of the last hour |
+//! | `timeline` | `timeline`: metrics and events of the last hour |
 //! | `znode` | `node`: reads a znode, and edits it if that is enabled |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
 mod barrier;
 mod changes;
-mod history;
 mod largest;
 mod overview;
+mod timeline;
 mod znode;
 
 pub use barrier::Barriers;
-pub use history::History;
 pub use largest::Largest;
+pub use timeline::History;
 
 use crate::operator::admin::{Attached, answer, guard, one_line, refuse};
 use crate::system::locks::unpoisoned;

@@ -13,7 +13,7 @@ use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_monitor::admin::responses;
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::Seldom;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::inbox::Item;
 use std::hash::{BuildHasher, RandomState};

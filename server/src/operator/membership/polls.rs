@@ -2,7 +2,7 @@
 
 use super::Context;
 use crate::peers::probe;
-use crate::peers::questions::{Asked, MEMBERSHIP_PREFIX, Missing};
+use crate::peers::rpc::{Asked, MEMBERSHIP_PREFIX, Missing};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{Place, ThreadGroup};

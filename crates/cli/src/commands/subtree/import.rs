@@ -2,7 +2,7 @@
 //! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
 //! request, also after a failure.
 
-use super::keeper::KeeperFilter;
+use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, OnExisting, Plan, State};
 use super::report::{MAX_NAMED, Report};
 use super::window::Window;

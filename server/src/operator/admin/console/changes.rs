@@ -8,8 +8,8 @@
 use super::barrier::{Barrier, Subject, end_of, is_deletion};
 use super::znode::letters;
 use crate::operator::admin::Attached;
+use crate::operator::client_admin::{Refusal, shortened};
 use crate::operator::limits::passes_every_acl;
-use crate::operator::on_call::{Refusal, shortened};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_admin_api::Session;

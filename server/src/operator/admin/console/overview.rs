@@ -2,8 +2,8 @@
 //! most watched paths for the web console, filtered by the caller's permissions.
 
 use crate::operator::admin::{Attached, guard};
+use crate::operator::client_admin;
 use crate::operator::limits::passes_every_acl;
-use crate::operator::on_call;
 use oxkeeper_admin_api::console::{
     BusyPath, Connection, Elections, Latencies, Member, Namespace, Overview, WatchedPath, Watches,
 };
@@ -31,7 +31,7 @@ pub fn overview(
     peer: IpAddr,
 ) -> Overview {
     let (dispatcher, services) = (&attached.dispatcher, &attached.services);
-    let only_from = (!on_call::may_see_clients(dispatcher, ids)).then_some(peer);
+    let only_from = (!client_admin::may_see_clients(dispatcher, ids)).then_some(peer);
     let needs = Needs {
         connections: true,
         statistics: true,

@@ -1,0 +1,105 @@
+//! Sends Oxkeeper's [admin requests](oxkeeper_proto::admin_rpc) over the client session, for `who`,
+//! `disconnect` and `endsession`. Also has the table formatting that these commands share.
+
+use super::Context;
+use crate::failure::Failure;
+use oxkeeper_admin_api::on_call::{Connection, Inquiry};
+use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
+use oxkeeper_base::duration;
+use oxkeeper_base::escape::{Escaped, Notation};
+use oxkeeper_driver::client::Operation;
+use oxkeeper_proto::admin_rpc::{MARK, MAX_BYTES};
+use oxkeeper_proto::{ErrorCode, OpCode};
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
+use unicode_width::UnicodeWidthStr as _;
+
+/// Returns the server's answer or its refusal. `None`: it runs ZooKeeper or Oxkeeper 0.1.0.
+pub(super) fn send<T: DeserializeOwned>(
+    context: &Context<'_>,
+    question: &Inquiry,
+) -> Result<Option<Result<T, ErrorResponse>>, Failure> {
+    let text = to_line(question);
+    if text.len() > MAX_BYTES {
+        return Err(Failure::refused("The argument is too long."));
+    }
+    let body = [MARK, text.as_bytes()].concat();
+    let operation = Operation::Raw { op: OpCode::WHO_AM_I, body: &body, watch: None };
+    let read = |text: &[u8]| match serde_json::from_slice(text) {
+        Ok(refusal) => Ok(Err(refusal)),
+        Err(_) => serde_json::from_slice(text).map(Ok),
+    };
+    match context.session.call_unchecked("", |zk| zk.call(&operation)) {
+        Ok(reply) => reply.strip_prefix(MARK).map(read).transpose().map_err(|error| {
+            Failure::refused(format!("Invalid JSON response from the server: {error}"))
+        }),
+        // ZooKeeper before 3.7.
+        Err(error) if error.is(ErrorCode::UNIMPLEMENTED) => Ok(None),
+        Err(error) if error.is(ErrorCode::THROTTLED_OP) => Err(Failure::refused(
+            "The server has too many pending admin requests: try again shortly.",
+        )),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Turns a refusal into a failure.
+pub(super) fn granted<T>(answer: Result<T, ErrorResponse>) -> Result<T, Failure> {
+    answer.map_err(|refusal| Failure::refused(cell(refusal.error)))
+}
+
+/// Formats a value for one line. Clients choose names and identities, so no control character
+/// stays: a line feed would forge a row, also in a file.
+pub(super) fn cell(value: impl Display) -> String {
+    Escaped::new(value, Notation::Json).controls_only(true).to_string()
+}
+
+/// Formats a value that may be unknown.
+pub(super) fn optional(value: Option<impl Display>) -> String {
+    value.map_or("-".to_owned(), cell)
+}
+
+pub(super) fn list(values: &[String]) -> String {
+    optional((!values.is_empty()).then(|| values.join(",")))
+}
+
+/// Returns the cells SESSION, ADDRESS, IDENTITY, MEMBER and CONNECTED.
+pub(super) fn client_cells(OnMember { item, member }: &OnMember<Connection>) -> [String; 5] {
+    [
+        optional(item.session.map(|session| session.0)),
+        cell(&item.address),
+        list(&item.identities),
+        optional(*member),
+        span(item.connected_ms.try_into().ok()),
+    ]
+}
+
+/// Formats milliseconds in their two largest units.
+pub(super) fn span(ms: Option<u64>) -> String {
+    optional(ms.map(duration::compact))
+}
+
+/// Returns the lines of a table. Nothing is truncated, since paths and ids are there to be copied.
+pub(super) fn table<const N: usize>(
+    titles: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let rows: Vec<[String; N]> = [titles.map(str::to_owned)].into_iter().chain(rows).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| row[at].width()).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let padded = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width + 2 - cell.width())));
+        padded.collect::<String>().trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Returns a sentence for each member that has not answered.
+pub(super) fn missing_members(missing: &[MissingMember]) -> impl Iterator<Item = String> {
+    missing.iter().map(|missing| {
+        let (member, cause) = (missing.member, cell(&missing.cause));
+        format!("Server {member} is not responding, so its clients are not listed: {cause}.")
+    })
+}

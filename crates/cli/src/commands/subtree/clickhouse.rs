@@ -1,0 +1,65 @@
+//! Warns about or skips `/keeper` during an import. An export from ClickHouse Keeper has znodes
+//! there that make ClickHouse mistake any server for Keeper, and hang.
+
+use super::target;
+use crate::commands::Context;
+use crate::export::Node;
+use crate::failure::Failure;
+use crate::progress::Progress;
+use crate::text;
+use oxkeeper_proto::clickhouse::FLAGS_PATH;
+
+const ROOT: &str = "/keeper";
+const MARKS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
+
+/// Decides for each znode of an import whether it is left out.
+pub(super) struct KeeperFilter<'a> {
+    context: &'a Context<'a>,
+    /// The root of the import on the server. ClickHouse reads its znodes without any chroot.
+    server_root: String,
+    skips: bool,
+    /// The number of znodes that were left out.
+    skipped: u64,
+}
+
+impl<'a> KeeperFilter<'a> {
+    pub fn new(context: &'a Context<'a>, root: &str, skips: bool) -> Result<Self, Failure> {
+        let chroot = context.session.call(root, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
+        let server_root = match (&*text::data(&chroot), root) {
+            (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
+            (chroot, root) => format!("{chroot}{root}"),
+        };
+        Ok(Self { context, server_root, skips, skipped: 0 })
+    }
+
+    /// Returns whether a znode is to be imported.
+    pub fn admits(&self, node: &Node) -> bool {
+        let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
+        !self.skips || !target(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
+    }
+
+    /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.
+    pub fn note(&mut self, node: &Node, progress: &Progress) {
+        let path = target(&self.server_root, node);
+        if !self.admits(node) {
+            self.skipped += 1;
+        } else if MARKS.contains(&path.as_str()) {
+            let warning = format!(
+                "Warning: {path} makes ClickHouse mistake this server for ClickHouse Keeper and \
+                 hang. Skip {ROOT} with `import --skip-keeper`, or delete it afterwards with \
+                 `deleteall {ROOT}`"
+            );
+            progress.suspend(|| self.context.console.error(&warning));
+        }
+    }
+
+    /// Says how many znodes were left out, if that was asked for.
+    pub fn report(&self) {
+        if self.skips {
+            self.context.say(
+                || format!("Skipped {} znodes of {ROOT}", self.skipped),
+                || serde_json::json!({"path": ROOT, "skippedKeeper": self.skipped}),
+            );
+        }
+    }
+}

@@ -1,0 +1,501 @@
+//! Renders one refresh of `top`: a summary, the servers, their health, and the busiest paths and
+//! clients, fitted to the terminal.
+
+use super::clients::{Clients, Sort};
+use super::polling::{Answer, Busy, Server};
+use super::table::{Column, Table, cut, wrapped};
+use crate::health;
+use oxkeeper_base::escape::{Escaped, Notation};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// One refresh of the display.
+pub struct Picture<'a> {
+    /// Servers with their answers.
+    pub servers: &'a [Server],
+    /// Width of the window in characters.
+    pub width: usize,
+    /// Height of the window in lines.
+    pub height: usize,
+    /// Time between refreshes.
+    pub interval: Duration,
+    /// Whether to use colours, as on a terminal.
+    pub has_colours: bool,
+    /// The order of the clients.
+    pub sort: Sort,
+}
+
+const BOLD: &str = "\x1b[1m";
+const GREEN: &str = "\x1b[32m";
+const RED: &str = "\x1b[31m";
+const YELLOW: &str = "\x1b[33m";
+const PLAIN: &str = "\x1b[0m";
+
+const SERVER_COLUMNS: &[Column] = &[
+    ("SERVER", 0),
+    ("ROLE", 0),
+    ("REQ/S", 0),
+    ("SENT/S", 9),
+    ("LAT avg", 0),
+    ("max ms", 4),
+    ("QUEUED", 3),
+    ("CLIENTS", 1),
+    ("WATCHES", 5),
+    ("ZNODES", 2),
+    ("DATA", 7),
+    ("EPHEM", 8),
+    ("IN SYNC", 0),
+    ("ANSWER", 10),
+    ("ZXID", 6),
+    ("VERSION", 11),
+];
+
+const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
+
+/// Lines that the further columns of servers leave for paths and clients.
+const MIN_LINES_BELOW: usize = 8;
+
+impl Picture<'_> {
+    /// Returns the lines to display.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = self.paragraph(BOLD, &self.headline());
+        let mut parts = self.server_parts().into_iter();
+        lines.extend(parts.next().unwrap_or_default());
+        let advice = self.advice().into_iter().map(|line| self.styled(YELLOW, &line)).collect();
+        let texts: Vec<String> = [self.findings(), advice]
+            .into_iter()
+            .filter(|text: &Vec<String>| !text.is_empty())
+            .flat_map(|text| std::iter::once(String::new()).chain(text))
+            .collect();
+        for part in parts {
+            if lines.len() + part.len() + texts.len() + MIN_LINES_BELOW <= self.height {
+                lines.extend(part);
+            }
+        }
+        lines.extend(texts);
+        // Without a terminal, the twenty busiest are printed.
+        let is_paper = self.height == usize::MAX;
+        let clients = Clients::of(self.servers, self.sort);
+        let paths = self.busiest_paths();
+        if !paths.is_empty() {
+            // Paths get half of the remaining lines, or more if there are few clients.
+            let left = self.height.saturating_sub(lines.len() + 4);
+            let room =
+                if is_paper { 20 } else { (left / 2).max(left.saturating_sub(clients.count())) };
+            lines.extend(self.table(PATH_COLUMNS, paths.iter().take(room).map(path_row)));
+        }
+        let room = if is_paper { 20 } else { self.height.saturating_sub(lines.len() + 2) };
+        lines.extend(self.table(&clients.columns(), clients.rows(self.width).take(room)));
+        lines.truncate(self.height);
+        lines
+    }
+
+    fn headline(&self) -> String {
+        let answers: Vec<&Answer> =
+            self.servers.iter().filter_map(|server| server.answer.as_ref().ok()).collect();
+        // Unlike `fold`, `sum` returns -0 for an empty iterator.
+        let rate = self
+            .servers
+            .iter()
+            .filter_map(|server| Some(server.change.as_ref()?.received_rate))
+            .fold(0.0, |sum, rate| sum + rate);
+        let clients: u64 = answers.iter().map(|answer| answer.connections).sum();
+        let idle = match answers.iter().filter(|answer| answer.outage.is_some()).count() {
+            0 => String::new(),
+            count => format!(", {count} not serving"),
+        };
+        let leader = self
+            .servers
+            .iter()
+            .find(|server| server.answer.as_ref().is_ok_and(|answer| answer.role == "leader"));
+        let leader = leader.map(|server| format!(", leader {}", server.name)).unwrap_or_default();
+        let quit = match self.has_colours {
+            true => format!(", clients by {} (keys c r i o u w e), q quits", self.sort.name()),
+            false => String::new(),
+        };
+        format!(
+            "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
+             s{quit}",
+            answers.len(),
+            self.servers.len(),
+            short(rate),
+            self.interval.as_secs_f64()
+        )
+    }
+
+    /// Returns the table of servers in parts, each with an empty line before it. The first part
+    /// also says why a server has no figures.
+    fn server_parts(&self) -> Vec<Vec<String>> {
+        let rows = self.servers.iter().map(|server| match &server.answer {
+            Ok(answer) if answer.outage.is_none() => server_row(server, answer),
+            _ => vec![server.name.clone()],
+        });
+        let table = Table { columns: SERVER_COLUMNS, rows: rows.collect() };
+        let mut parts = Vec::new();
+        for part in table.parts(self.width) {
+            let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
+            for (server, line) in self.servers.iter().zip(&part[1..]) {
+                let reason = match &server.answer {
+                    Ok(Answer { outage: Some(reason), .. }) => reason.clone(),
+                    Err(reason) => format!("no answer  {reason}"),
+                    Ok(answer) => {
+                        lines.push(self.styled(style_of(&answer.role), line));
+                        continue;
+                    }
+                };
+                if parts.is_empty() {
+                    lines.extend(self.paragraph(RED, &format!("{line}  {reason}")));
+                }
+            }
+            parts.push(lines);
+        }
+        parts
+    }
+
+    /// Says what is wrong, since when, and what to do.
+    fn findings(&self) -> Vec<String> {
+        let reported = self.servers.iter().flat_map(|server| {
+            server
+                .answer
+                .iter()
+                .flat_map(|answer| &answer.findings)
+                .map(|finding| (server.name.as_str(), finding))
+        });
+        let lines = health::lines(reported).into_iter().flat_map(|(finding, text)| {
+            let style = match finding.severity.as_str() {
+                "critical" => RED,
+                "warning" => YELLOW,
+                _ => "",
+            };
+            self.paragraph(style, &text)
+        });
+        lines.collect()
+    }
+
+    /// Lists the servers that refuse some commands, and how to allow them.
+    fn advice(&self) -> Vec<String> {
+        let mut silent: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
+        for server in self.servers {
+            if let Some(answer) =
+                server.answer.as_ref().ok().filter(|answer| !answer.refused.is_empty())
+            {
+                silent.entry(&answer.refused).or_default().push(&server.name);
+            }
+        }
+        let texts = silent.into_iter().map(|(words, servers)| {
+            format!(
+                "No output of {} from {}: neither four-letter commands nor an AdminServer \
+                 provide it. Set 4lw.commands.whitelist=srvr,{} in zoo.cfg, or pass the \
+                 AdminServer's port with top -a PORT (for HTTPS, add \
+                 -Dzookeeper.ssl.trustStore.location=FILE before top)",
+                words.join(", "),
+                servers.join(", "),
+                words.join(",")
+            )
+        });
+        texts.flat_map(|text| wrapped(&text, self.width)).collect()
+    }
+
+    /// Returns an empty line and a table, with the columns that fit.
+    fn table(&self, columns: &[Column], rows: impl Iterator<Item = Vec<String>>) -> Vec<String> {
+        let part = Table { columns, rows: rows.collect() }.parts(self.width).swap_remove(0);
+        let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
+        lines.extend(part[1..].iter().map(|row| self.styled("", row)));
+        lines
+    }
+
+    /// Returns paths with their reads and writes per second, the busiest first. Reads of all
+    /// servers are added. Each write is counted by all servers, so the highest count is taken.
+    fn busiest_paths(&self) -> Vec<Busy> {
+        let mut paths: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
+        for busy in self
+            .servers
+            .iter()
+            .filter_map(|server| server.answer.as_ref().ok())
+            .flat_map(|answer| &answer.paths)
+        {
+            let (reads, writes) = paths.entry(&busy.path).or_default();
+            *reads += busy.reads;
+            *writes = writes.max(busy.writes);
+        }
+        let mut paths: Vec<Busy> = paths
+            .into_iter()
+            .map(|(path, (reads, writes))| Busy { path: path.to_owned(), reads, writes })
+            .collect();
+        paths.sort_by(|a, b| (b.reads + b.writes).total_cmp(&(a.reads + a.writes)));
+        paths
+    }
+
+    /// Formats a text in a style, in as many lines as it needs.
+    fn paragraph(&self, style: &str, text: &str) -> Vec<String> {
+        wrapped(text, self.width).iter().map(|line| self.styled(style, line)).collect()
+    }
+
+    /// Formats a line in a style, and cuts it to the width. Control characters are replaced, since
+    /// servers send the text.
+    fn styled(&self, style: &str, text: &str) -> String {
+        let text = Escaped::new(text, Notation::Placeholder('.')).to_string();
+        let text = cut(&text, self.width).trim_end();
+        if self.has_colours && !style.is_empty() {
+            format!("{style}{text}{PLAIN}")
+        } else {
+            text.to_owned()
+        }
+    }
+}
+
+fn style_of(role: &str) -> &'static str {
+    match role {
+        "leader" | "standalone" => GREEN,
+        "read-only" => YELLOW,
+        _ => "",
+    }
+}
+
+fn server_row(server: &Server, answer: &Answer) -> Vec<String> {
+    let rate = |of: fn(&super::polling::Change) -> f64| {
+        server.change.as_ref().map_or("-".to_owned(), |change| short(of(change)))
+    };
+    let optional =
+        |number: Option<u64>| number.map_or("-".to_owned(), |number| short(number as f64));
+    vec![
+        server.name.clone(),
+        answer.role.clone(),
+        rate(|change| change.received_rate),
+        rate(|change| change.sent_rate),
+        latency(&answer.latency[1]),
+        latency(&answer.latency[2]),
+        short(answer.outstanding as f64),
+        short(answer.connections as f64),
+        optional(answer.watches),
+        short(answer.znodes as f64),
+        optional(answer.data_bytes),
+        optional(answer.ephemerals),
+        answer.followers.map_or("-".to_owned(), |(all, synced)| format!("{synced}/{all}")),
+        format!("{:.1} ms", answer.answered_in.as_secs_f64() * 1000.0),
+        answer.zxid.clone(),
+        answer.version.clone(),
+    ]
+}
+
+fn path_row(busy: &Busy) -> Vec<String> {
+    vec![busy.path.clone(), short(busy.reads), short(busy.writes)]
+}
+
+/// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
+/// unit of their own.
+pub fn latency(printed_ms: &str) -> String {
+    match printed_ms.parse::<f64>() {
+        Err(_) => "-".to_owned(),
+        Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
+        Ok(ms) if ms < 10_000.0 => short(ms),
+        Ok(ms) if ms < 120_000.0 => format!("{:.0} s", ms / 1000.0),
+        Ok(ms) => format!("{:.0} min", ms / 60_000.0),
+    }
+}
+
+/// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
+pub fn short(number: f64) -> String {
+    match number {
+        n if n < 10.0 && n.fract() != 0.0 => format!("{n:.1}"),
+        n if n < 10_000.0 => format!("{n:.0}"),
+        n if n < 1e6 => format!("{:.1}k", n / 1e3),
+        n if n < 1e9 => format!("{:.1}M", n / 1e6),
+        n => format!("{:.1}G", n / 1e9),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::polling::{
+        Change,
+        tests::{answer, answer_with_usage},
+    };
+    use super::*;
+    use crate::ask::AdminPort;
+
+    fn admin() -> AdminPort {
+        AdminPort { port: 8080, security: oxkeeper_driver::Security::default() }
+    }
+
+    fn servers() -> Vec<Server> {
+        let change = Change {
+            received_rate: 12_345.0,
+            sent_rate: 0.5,
+            clients: [("127.0.0.1:5000".to_owned(), 7.0)].into(),
+        };
+        let mut servers = ["a:2181", "b:2181"].map(|name| Server::new(name.to_owned(), admin()));
+        (servers[0].answer, servers[0].change) = (Ok(answer()), Some(change));
+        servers[1].answer = Err("Connection refused".to_owned());
+        servers.into()
+    }
+
+    #[test]
+    fn a_window_of_80_columns_loses_nothing_important() {
+        let mut servers = servers();
+        let reason = "not serving: no quorum: servers 1 and 2 are missing, and 3 of 5 are needed";
+        let mut outage = Answer::default();
+        outage.outage = Some(reason.to_owned());
+        servers[1].answer = Ok(outage);
+        for name in ["10.0.0.1:2181", "zk-0.zk-members.a-long-namespace.svc.cluster.local:2181"] {
+            name.clone_into(&mut servers[0].name);
+            let answer = servers[0].answer.as_mut().expect("an answer");
+            answer.clients[0].session = "0x100000a2b3c0001".to_owned();
+            answer.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
+            answer.paths[0].path = "/目录".repeat(40);
+            let interval = Duration::from_secs(2);
+            let picture = Picture {
+                servers: &servers,
+                width: 80,
+                height: 40,
+                interval,
+                has_colours: false,
+                sort: Sort::default(),
+            };
+            let lines = picture.lines();
+            assert!(lines.iter().all(|line| cut(line, 80) == line), "{lines:#?}");
+            let text = lines.join(" ");
+            let titles = SERVER_COLUMNS.iter().map(|(title, _)| *title);
+            for wanted in
+                titles.chain([reason, "1 not serving", "0x100000a2b3c0001", "12  ", "1/2"])
+            {
+                assert!(text.contains(wanted), "{wanted}: {lines:#?}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_order_puts_its_culprit_on_top_with_its_figure() {
+        let mut servers = servers();
+        servers[0].answer = Ok(answer_with_usage());
+        for (number, name) in ["cpu", "r", "IN", "out", "unsent", "w", "EPHEM"].iter().enumerate() {
+            let (sort, interval) = (Sort::find(name).expect(name), Duration::from_secs(2));
+            let picture = |width| Picture {
+                servers: &servers,
+                width,
+                height: 60,
+                interval,
+                has_colours: false,
+                sort,
+            };
+            for width in [80, 200] {
+                let lines = picture(width).lines();
+                let titles = lines.iter().position(|line| line.starts_with("CLIENT "));
+                let top = &lines[titles.expect("a table") + 1];
+                assert!(top.starts_with(&format!("192.168.100.200:5000{number}")), "{lines:#?}");
+                for wanted in ["75.0k", "0x100000a2b3c0001", "digest:alice"] {
+                    assert!(top.contains(wanted), "{wanted}: {lines:#?}");
+                }
+            }
+        }
+        assert_eq!([Sort::find(""), Sort::find("size")], [None, None]);
+    }
+
+    #[test]
+    fn latencies_are_for_people() {
+        for (printed, shown) in [
+            ("0.0", "0"),
+            ("1.0E-4", "<0.1"),
+            ("0.2567", "0.3"),
+            ("12.3456", "12"),
+            ("15200", "15 s"),
+            ("1.2E6", "20 min"),
+            ("", "-"),
+        ] {
+            assert_eq!(latency(printed), shown);
+        }
+    }
+
+    #[test]
+    fn a_picture_on_paper() {
+        let servers = servers();
+        let interval = Duration::from_secs(2);
+        let lines = Picture {
+            servers: &servers,
+            width: usize::MAX,
+            height: usize::MAX,
+            interval,
+            has_colours: false,
+            sort: Sort::default(),
+        }
+        .lines();
+        assert_eq!(
+            lines[0],
+            "1 of 2 servers answer, leader a:2181, 2 clients, 12.3k requests/s, every 2.0 s"
+        );
+        let words =
+            |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            words(&lines[3]),
+            "a:2181 leader 12.3k 0.5 0.5 12 1 2 9 5 99 7 1/2 0.0 ms 0x100000003 3.9.5 ox"
+        );
+        assert_eq!(words(&lines[4]), "b:2181 no answer Connection refused");
+        assert!(
+            lines.iter().any(|line| line == "server 2 is missing, for 4 min (a:2181): start it"),
+            "{lines:?}"
+        );
+        assert!(lines.iter().any(|line| words(line) == "/d 1 0"), "{lines:?}");
+        assert_eq!(
+            words(lines.last().expect("a client")),
+            "127.0.0.1:5000 7 2 1 7 GETD 0x1000 a:2181"
+        );
+    }
+
+    #[test]
+    fn advice_is_whole_in_a_narrow_window() {
+        let mut servers = servers();
+        servers[0].answer.as_mut().expect("an answer").refused = vec!["mntr", "cons"];
+        let lines = Picture {
+            servers: &servers,
+            width: 60,
+            height: 24,
+            interval: Duration::from_secs(1),
+            has_colours: false,
+            sort: Sort::default(),
+        }
+        .lines();
+        let text = lines.join(" ");
+        assert!(
+            text.contains("No output of mntr, cons from a:2181:")
+                && text.contains("4lw.commands.whitelist=srvr,mntr,cons"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_picture_fits_its_window_and_escapes_nothing_to_the_terminal() {
+        let mut servers = servers();
+        servers[1].answer = Err("evil \x1b]0;title\x07".to_owned());
+        let lines = Picture {
+            servers: &servers,
+            width: 40,
+            height: 9,
+            interval: Duration::from_secs(1),
+            has_colours: true,
+            sort: Sort::default(),
+        }
+        .lines();
+        assert!(lines.len() <= 9);
+        for line in &lines {
+            let text = [BOLD, GREEN, RED, YELLOW, PLAIN]
+                .iter()
+                .fold(line.clone(), |line, style| line.replace(style, ""));
+            assert!(text.chars().count() <= 40 && !text.chars().any(char::is_control), "{line:?}");
+        }
+    }
+
+    #[test]
+    fn numbers_are_short() {
+        for (number, text) in [
+            (0.0, "0"),
+            (0.5, "0.5"),
+            (12.0, "12"),
+            (9999.0, "9999"),
+            (12_345.0, "12.3k"),
+            (4.5e6, "4.5M"),
+            (2e9, "2.0G"),
+        ] {
+            assert_eq!(short(number), text);
+        }
+    }
+}

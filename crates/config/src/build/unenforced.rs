@@ -1,0 +1,131 @@
+//! Detects security settings that are configured but have no effect, for example because a key is
+//! misspelled or misplaced. The most important ones prevent startup; the others cause a warning.
+
+use oxkeeper_java_text::properties;
+
+use super::{Loader, Origin};
+use crate::args::Request;
+use crate::security_requests::Wish;
+use crate::table::{self, Protects};
+use crate::{ServerConfig, rows};
+
+impl Loader {
+    /// Warns about a key that has no effect. If the intended option, `meant`, is a strict security
+    /// setting, the decision is deferred to [`Self::judge_protections`].
+    pub(super) fn warn_in_vain(&mut self, meant: Option<&str>, text: &str, message: String) {
+        let protects = |meant: &&str| {
+            table::find(meant).is_some_and(|row| row.protects == Some(Protects::WhenTrueStrictly))
+        };
+        match meant.filter(protects).filter(|_| text.eq_ignore_ascii_case("true")) {
+            Some(meant) => self.wanted_protections.push((meant.to_owned(), message)),
+            None => self.warn(message),
+        }
+    }
+
+    /// Rejects ineffective keys that were meant to enable a security setting, unless another key
+    /// enabled it. Call this after reading all keys.
+    pub(super) fn judge_protections(&mut self) {
+        for (option, message) in std::mem::take(&mut self.wanted_protections) {
+            if self
+                .settings
+                .get(&option)
+                .is_some_and(|setting| setting.text.eq_ignore_ascii_case("true"))
+            {
+                self.warn(message);
+            } else {
+                self.problems.push(format!(
+                    "{message}; fix it, or remove it to start without this security setting"
+                ));
+            }
+        }
+    }
+
+    /// Records a requested security setting. `may_be_misspelled` is false for properties that may
+    /// be those of other programs.
+    pub(super) fn note_wish(
+        &mut self,
+        key: &str,
+        text: &str,
+        origin: &Origin,
+        may_be_misspelled: bool,
+    ) {
+        let key = key.trim_start_matches(properties::BYTE_ORDER_MARK);
+        let (name, place) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
+        let meant =
+            || table::nearest(name).filter(|_| may_be_misspelled && table::find(name).is_none());
+        self.wishes
+            .extend(Wish::of(name, text, &place).or_else(|| Wish::of(meant()?, text, &place)));
+    }
+
+    /// Returns the security settings that are not enforced, and warns about those not yet reported.
+    pub(super) fn dropped_wishes(&mut self, request: &Request, config: &ServerConfig) -> Vec<Wish> {
+        let has_links = config.ensemble.as_ref().is_some_and(|ensemble| {
+            ensemble.options.tls.dials || ensemble.options.tls.accepts_both
+        });
+        let has_tls = has_links
+            || config.security.takes_tls_clients()
+            || config.operator.metrics_tls.is_some()
+            || config
+                .operator
+                .admin
+                .as_ref()
+                .is_some_and(|admin| admin.force_https || admin.port_unification);
+        let enforcing = [
+            rows::ENFORCE_AUTH_SCHEMES.name,
+            rows::ENFORCE_AUTH_ENABLED.name,
+            rows::REQUIRE_CLIENT_SASL.name,
+        ];
+        let is_dropped = |wish: &&Wish| match wish.option {
+            _ if wish.is_for_jvm() => has_tls,
+            option if option.starts_with("ssl.") && !has_tls => false,
+            option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
+            option
+                if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
+                    && has_links
+                    && self.is_unchecked_by_default(config) =>
+            {
+                true
+            }
+            option => !wish.is_met_by(self.values.get(option)),
+        };
+        // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
+        let is_overridden = |wish: &&Wish| {
+            let option = if wish.option == rows::ENFORCE_AUTH_SCHEMES.name {
+                rows::ENFORCE_AUTH_ENABLED.name
+            } else {
+                wish.option
+            };
+            let is_valid = self
+                .settings
+                .get(option)
+                .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
+            is_valid && (option != wish.option || !wish.is_met_by(self.values.get(option)))
+        };
+        let (lost, own) =
+            (request.lost_wishes(), self.wishes.iter().filter(|wish| !is_overridden(wish)));
+        let mut dropped: Vec<Wish> = own.chain(&lost).filter(is_dropped).cloned().collect();
+        // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
+        let is_new = |wish: &&Wish| {
+            !request
+                .definitions
+                .iter()
+                .any(|given| given.key.strip_prefix("zookeeper.") == Some(wish.option))
+        };
+        let of_variables: Vec<Wish> =
+            request.wishes.iter().filter(is_new).filter(is_dropped).cloned().collect();
+        let is_silent = |wish: &&Wish| {
+            wish.is_for_jvm() || wish.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
+        };
+        for wish in dropped.iter().filter(is_silent).chain(&of_variables) {
+            self.warn(format!("{}: {}", wish.text(), wish.remedy()));
+        }
+        dropped.extend(of_variables);
+        dropped
+    }
+
+    /// Returns whether members check no host names only because `ssl.quorum.hostnameVerification`
+    /// is not set.
+    fn is_unchecked_by_default(&self, config: &ServerConfig) -> bool {
+        config.security.fips_mode && !self.has_value(rows::QUORUM_HOSTNAME_VERIFICATION)
+    }
+}

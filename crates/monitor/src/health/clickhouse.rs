@@ -1,0 +1,24 @@
+//! Warns about `/keeper` znodes that were copied from ClickHouse Keeper.
+//!
+//! ClickHouse reads them to detect Keeper's protocol extensions. If they exist as real znodes, it
+//! sends operations that this server does not answer as Keeper would, and retries forever. This
+//! happens regardless of `oxkeeper.clickhouse.enabled`.
+
+use oxkeeper_proto::clickhouse::FLAGS_PATH;
+
+/// ClickHouse reads the second znode if the first is missing, so deleting the first is not enough.
+pub const MARKS: [&str; 2] = [FLAGS_PATH, "/keeper/api_version"];
+
+/// What to do about them.
+pub const REMEDY: &str = "delete the copied znodes with `oxkeeper cli deleteall /keeper`, and \
+                          restart the ClickHouse servers that hang. oxkeeper.clickhouse.enabled \
+                          has no effect while /keeper/feature_flags exists";
+
+/// Says what is wrong with a tree that has these of [`MARKS`].
+#[must_use]
+pub fn text(marks: &[&str]) -> String {
+    format!(
+        "ClickHouse would hang because the tree contains {} from ClickHouse Keeper",
+        marks.join(" and ")
+    )
+}

@@ -1,0 +1,125 @@
+//! ClickHouse Keeper's extensions to the ZooKeeper protocol, called its *dialect* here
+//! (`oxkeeper.clickhouse.enabled`).
+//!
+//! ClickHouse reads the znode [`FLAGS_PATH`] when it connects. The front answers that read itself
+//! and *marks* the connection with the flags of its answer. Only a marked connection speaks the
+//! dialect. Where the dialect changes what one of ZooKeeper's codes means, the front replaces the
+//! code, so that nothing behind the front needs to know the mark.
+//!
+//! Each stage of a request keeps its part of the dialect in a private submodule. This module uses
+//! none of them.
+//!
+//! | module | content |
+//! |---|---|
+//! | this one | which flags are offered |
+//! | `front::clickhouse` | the mark, the translation of codes, handshakes of other versions |
+//! | `read::clickhouse` | filtered lists and the wider multi-read |
+//! | `request::clickhouse` | decodes writes, and recognises their transactions |
+//! | `prepare::clickhouse`, `prepare::subtree` | make plain transactions of writes |
+//! | `apply::clickhouse`, `audit::clickhouse` | make their replies and audit lines |
+//! | `core::clickhouse` | what the leader can execute |
+//!
+//! `docs/internals/requests.md` has the invariants.
+
+use oxkeeper_base::unpoisoned;
+use oxkeeper_proto::clickhouse::{FLAGS_PATH, Features};
+use oxkeeper_tree::Tree;
+use std::sync::Mutex;
+
+/// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
+/// grow with that option, because a learner may have kept the default, and because it also bounds
+/// how long a removal holds the core and the tree.
+pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
+
+/// The maximum length of a multi-read, unless `jute.maxbuffer` is larger. ClickHouse sends up to
+/// 10,000 paths in one, whatever their length. Reads are never logged or sent to another server, so
+/// the reasons for `jute.maxbuffer` do not apply.
+pub const MAX_MULTI_READ_BYTES: usize = 32 << 20;
+
+/// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
+/// is `jute.maxbuffer` with its extra, which is as much again by default.
+pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
+    MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
+}
+
+/// Whether a server speaks the dialect, and what its leader can execute. The core writes it, and
+/// the fronts read it when a client asks for the flags.
+#[derive(Debug, Default)]
+pub struct Dialect {
+    is_enabled: bool,
+    /// The writes that the present or last leader knows. `None` before the first leader, and in
+    /// read-only mode.
+    of_leader: Mutex<Option<Features>>,
+}
+
+/// The flags that a client gets now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Offer {
+    /// The flags.
+    pub features: Features,
+    /// Why some flags are missing.
+    pub hindrance: Option<Hindrance>,
+}
+
+/// Why flags are not offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// The option is off, so there are none.
+    Disabled,
+    /// The tree has a znode at [`FLAGS_PATH`], so there are none.
+    RealNode,
+    /// There has been no leader yet, or only reads are served. Only flags for reads are offered.
+    NoLeader,
+    /// The leader, or the observer master that feeds this server, does not speak the dialect. Only
+    /// flags for reads are offered.
+    Leader,
+}
+
+impl Dialect {
+    /// Creates the state of a server that has no leader yet.
+    pub fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, ..Self::default() }
+    }
+
+    /// Returns whether the option is on.
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Returns the flags that a client gets now. During an election those of the last leader stay
+    /// on offer.
+    pub fn offer(&self, tree: &Tree) -> Offer {
+        let (features, hindrance) = if !self.is_enabled {
+            (Features::NONE, Some(Hindrance::Disabled))
+        } else if has_real_flags(tree) {
+            (Features::NONE, Some(Hindrance::RealNode))
+        } else {
+            let features = self.under_leader();
+            let hindrance = match self.of_leader() {
+                None => Some(Hindrance::NoLeader),
+                Some(_) => (features != Features::ALL).then_some(Hindrance::Leader),
+            };
+            (features, hindrance)
+        };
+        Offer { features, hindrance }
+    }
+
+    /// Returns the flags that are available under the current leader.
+    pub(crate) fn under_leader(&self) -> Features {
+        Features::READS | self.of_leader().unwrap_or_default() & Features::WRITES
+    }
+
+    fn of_leader(&self) -> Option<Features> {
+        *unpoisoned(self.of_leader.lock())
+    }
+
+    pub(crate) fn set_leader(&self, features: Option<Features>) {
+        *unpoisoned(self.of_leader.lock()) = features;
+    }
+}
+
+/// Returns whether the tree has a znode where ClickHouse looks for the flags, as a copy of Keeper's
+/// tree does. The server's health reports it.
+pub fn has_real_flags(tree: &Tree) -> bool {
+    tree.get(FLAGS_PATH).is_some()
+}

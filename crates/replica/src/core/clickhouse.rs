@@ -1,0 +1,78 @@
+//! Tracks which ClickHouse Keeper extensions ([`crate::clickhouse`]) the current leader supports.
+//! The fronts offer clients only those, and a learner forwards no others (`only-to-speakers`).
+
+use super::{Core, Role};
+use crate::apply::Origin;
+use crate::clickhouse::{Dialect, Hindrance};
+use crate::request::KeeperWrite;
+use log::{info, warn};
+use oxkeeper_proto::clickhouse::Features;
+use oxkeeper_proto::{ErrorCode, OpCode, Reader};
+use oxkeeper_tree::Tree;
+use std::sync::Arc;
+
+impl Core {
+    /// Gives the core the state of the dialect, which it shares with the fronts. Without this call
+    /// the dialect is off. A member also needs [`oxkeeper_zab::PeerOptions::keeper_features`].
+    pub fn speak(&mut self, dialect: Arc<Dialect>) {
+        self.dialect = dialect;
+        self.dialect.set_leader(self.features_of_leader());
+    }
+
+    /// Publishes what the leader of a new role can execute. The fronts read it when they are told
+    /// to serve.
+    pub(super) fn review_dialect(&self, tree: &Tree) {
+        self.dialect.set_leader(self.features_of_leader());
+        if self.dialect.offer(tree).hindrance == Some(Hindrance::Leader) {
+            warn!(
+                "Offering ClickHouse only the feature flags for reads: server {} does not support \
+                 the ClickHouse Keeper extensions. Run Oxkeeper with \
+                 oxkeeper.clickhouse.enabled=true on all servers",
+                self.zab.upstream().map_or(0, |sid| sid.0)
+            );
+        }
+    }
+
+    fn features_of_leader(&self) -> Option<Features> {
+        match self.role {
+            Role::Leading(_) if self.dialect.is_enabled() => Some(Features::WRITES),
+            Role::Leading(_) => Some(Features::NONE),
+            Role::Learning(_) => Some(self.zab.keeper_features()),
+            Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Returning => None,
+        }
+    }
+
+    /// Returns whether the leader can execute a ClickHouse Keeper write.
+    #[cold]
+    pub(super) fn leader_knows(&self, op: OpCode, body: &[u8]) -> bool {
+        self.features_of_leader().is_some_and(|known| {
+            !known.is_empty() && known.contains(KeeperWrite::features(op, body))
+        })
+    }
+
+    /// Closes the connection of a write that the leader does not support.
+    ///
+    /// The front closes it too, but may have submitted the write before it learned of this leader.
+    /// A ZooKeeper leader would drop the write without a transaction, which would block all later
+    /// writes of this learner. The session is detached so that the connection's later writes do not
+    /// run either.
+    #[cold]
+    pub(super) fn withhold(&mut self, origin: Origin) {
+        let Origin { session, connection, .. } = origin;
+        info!(
+            "Closing the connection of session {session}: the leader does not support its \
+             ClickHouse Keeper request"
+        );
+        self.clients.remove(session);
+        self.local.attach(session, None);
+        self.answer(ErrorCode::UNIMPLEMENTED, origin);
+        self.close(connection);
+    }
+}
+
+/// Returns about how many znodes a ClickHouse Keeper write changes or looks at.
+#[inline(never)]
+pub(super) fn weight(tree: &Tree, op: OpCode, body: &[u8]) -> usize {
+    let write = KeeperWrite::read(op, &mut Reader::with_max_length(body, i32::MAX));
+    write.map_or(1, |write| write.weight(tree))
+}

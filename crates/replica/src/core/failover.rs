@@ -1,0 +1,678 @@
+//! Keeps clients connected during a leader failover. Reads continue, and requests that need a
+//! leader wait for the next one.
+//!
+//! ZooKeeper closes all connections at an election. Here the clients are *kept*, and the queue of
+//! their requests outlives the role:
+//!
+//! 1. [`Core::end_role`] keeps the requests in flight, and sets the deadlines after which clients
+//!    are disconnected after all. New requests are *held*.
+//! 2. While the member catches up with the next leader, [`Core::is_settled_by`] recognises the
+//!    transactions of those requests, which are answered as usual.
+//! 3. [`Core::settle`] checks that no other request in flight can ever be committed. If it cannot
+//!    tell, all clients are disconnected.
+//! 4. [`Core::resume`] asks the fronts which connections are still open, and [`Core::still_open`]
+//!    resends their requests to the new leader.
+//!
+//! `docs/internals/kept-clients.md` has the invariants.
+
+use super::role::Leader;
+use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
+use crate::apply::{Commit, Outcome};
+use crate::inbox::{Item, Service};
+use crate::request::{ConnId, Now, Write};
+use crate::sessions::{Owner, SessionTracker};
+use crate::txn_match;
+use bytes::Bytes;
+use log::info;
+use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
+use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use oxkeeper_zab::{DiskStep, ElectionCause, Tenure};
+use std::collections::BTreeMap;
+
+/// Maximum size, including auth identities, of a request that is resent after a leader crash.
+const MAX_RESENT_BYTES: usize = 64 << 10;
+/// How long clients wait after a reload while no leader or election quorum is reachable. It is
+/// longer than usual because the new process must first resolve names, connect to its peers and
+/// authenticate.
+const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
+
+/// A request that waits for a leader, or for its front to confirm that the client is still
+/// connected.
+enum Held {
+    /// `is_again`: it was sent to an earlier leader, which did not commit it. `is_suspect`: that
+    /// leader failed, possibly because of this request.
+    Write { write: Write, is_again: bool, is_suspect: bool },
+    /// It was sent to an earlier leader and must not be resent (`handed-on-once`). Its connection
+    /// is closed, as ZooKeeper would do.
+    Dropped,
+    /// Its answer is known, but must not overtake an earlier write of the connection.
+    Answer(InFlight),
+}
+
+/// Failover state: deadlines, and the requests that wait for a leader. Back-pressure on the
+/// connections bounds its size.
+#[derive(Default)]
+pub(super) struct Keeping {
+    /// How long clients are kept after a leader was last confirmed, milliseconds; 0: not at all.
+    limit_ms: u64,
+    /// When all clients are disconnected unless a leader is found, in monotonic milliseconds.
+    /// `Some` while clients wait for a leader.
+    until_ms: Option<u64>,
+    /// How long clients are kept while no leader or election quorum is reachable.
+    patience_ms: u64,
+    /// Sessions by disconnect deadline. Used after a role without a lease, when a leader could
+    /// expire them before `until_ms`.
+    ends: BTreeMap<u64, Vec<SessionId>>,
+    /// The epoch in which the requests in flight were sent or proposed.
+    epoch: i64,
+    /// Whether they went through an observer master.
+    was_fed: bool,
+    /// The last zxid passed to the tree.
+    committed: Zxid,
+    /// Held requests to open or resume a session.
+    session_requests: Vec<Input>,
+    held: BTreeMap<ConnId, Vec<Held>>,
+    /// The clients come from the process before a reload, and this one has not served yet. They
+    /// are kept whatever `limit_ms` says, and none of their requests was in flight.
+    is_reloaded: bool,
+    /// Why the last serving role ended.
+    cause: Option<ElectionCause>,
+}
+
+impl Keeping {
+    /// Whether clients stay connected through failed election attempts, and new ones wait for a
+    /// leader.
+    fn is_on(&self) -> bool {
+        self.limit_ms > 0 || self.is_reloaded || self.is_transfer()
+    }
+
+    /// Whether the role has ended with a leadership transfer. Clients are then kept whatever
+    /// `limit_ms` says.
+    fn is_transfer(&self) -> bool {
+        self.cause == Some(ElectionCause::HandOver) && !mutant!(TransferDropsClients)
+    }
+}
+
+/// Settings and timers.
+impl Core {
+    /// Keeps clients connected for up to `limit_ms` after a leader was last confirmed, and lets new
+    /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
+    pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
+        (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
+        self.zab.limit_isolation(limit_ms);
+        if limit_ms > 0 && matches!(self.role, Role::Looking) {
+            self.keeping.until_ms = Some(now.mono_ms + limit_ms);
+            self.outputs.push_back(Output::Serve(Service::Waiting));
+        }
+    }
+
+    /// Keeps the clients of the process before a reload, as if its role had just ended.
+    pub(super) fn keep_reloaded(&mut self, tenure: Tenure) {
+        self.keeping.is_reloaded = true;
+        self.keeping.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
+        self.keeping.patience_ms = RELOAD_ISOLATION_TIMEOUT_MS;
+        self.keeping.epoch = tenure.epoch;
+        self.keeping.committed = self.zab.last_committed();
+    }
+
+    /// Disconnects a kept client at this time, unless a leader is found before.
+    pub(super) fn keep_until(&mut self, session: SessionId, until_ms: u64) {
+        self.keeping.ends.entry(until_ms).or_default().push(session);
+    }
+
+    /// Ends the wait for a leader without disconnecting anybody.
+    pub(super) fn stop_waiting(&mut self) {
+        self.keeping.until_ms = None;
+    }
+
+    pub(super) fn next_end_ms(&self) -> Option<u64> {
+        let next_ms = self.keeping.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
+        next_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
+    }
+
+    /// Disconnects clients that have waited too long, or if no election can succeed
+    /// (`waiting-can-pay`).
+    pub(super) fn end_waiting(&mut self, now: Now) {
+        while let Some(entry) =
+            self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
+        {
+            for session in entry.remove() {
+                if let Some(connection) = self.clients.remove(session) {
+                    self.close(connection);
+                }
+            }
+        }
+        if self.keeping.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
+            info!("Disconnecting clients: timed out waiting for a leader");
+            self.disconnect_all(Service::None);
+        }
+        let is_hopeless = |_: &mut u64| {
+            self.zab.without_prospect_ms(now.mono_ms) >= self.keeping.patience_ms
+                && !mutant!(WaitsWithoutProspect)
+        };
+        if self.keeping.until_ms.take_if(is_hopeless).is_some() {
+            info!("Disconnecting clients: cannot reach a leader, or enough voters to elect one");
+            self.disconnect_all(Service::None);
+        }
+    }
+}
+
+/// The end of a role.
+impl Core {
+    /// Ends the role. Its clients stay connected if the outcome of their requests can be determined
+    /// under the next leader.
+    pub(super) fn end_role(&mut self, now: Now, tree: &Tree, reason: &str) {
+        self.leave_role(now, tree, reason);
+        // The first report to the next leader names all kept sessions. It may have counted their
+        // timeouts since long before, and reports that were sent last can be lost with the link.
+        self.clients.touch_all();
+    }
+
+    fn leave_role(&mut self, now: Now, tree: &Tree, reason: &str) {
+        if !matches!(self.role, Role::Looking) {
+            info!("No longer serving clients: {reason}");
+        }
+        let mut role = std::mem::replace(&mut self.role, Role::Looking);
+        if let Role::Leading(leader) = &mut role {
+            self.count_term(&mut leader.preparer);
+        }
+        let confirmed_ms = self.zab.confirmed_ms();
+        if matches!(role, Role::Leading(_) | Role::Learning(_)) {
+            self.keeping.cause = self.zab.election_cause();
+        }
+        let limit_ms = match self.keeping.is_transfer() {
+            true => self.zab.sync_limit_ms(),
+            false => self.keeping.limit_ms,
+        };
+        let until_ms = confirmed_ms + limit_ms;
+        let is_in_time = limit_ms > 0 && until_ms > now.mono_ms;
+        match role {
+            // This role has ended before it served. Clients kept from an earlier one stay, with the
+            // deadlines that they have.
+            Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.is_on() => {
+                return;
+            }
+            Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
+            Role::Leading(leader) if is_in_time => self.keep_own_clients(&leader),
+            Role::Looking
+            | Role::ReadOnly
+            | Role::Elected(_)
+            | Role::Returning
+            | Role::Leading(_)
+            | Role::Learning(_) => {
+                let waits = self.keeping.limit_ms > 0;
+                self.keeping.until_ms = waits.then_some(now.mono_ms + self.keeping.limit_ms);
+                return self.disconnect_all(if waits { Service::Waiting } else { Service::None });
+            }
+        }
+        self.keep_requests();
+        self.keeping.committed = self.zab.last_committed();
+        self.keeping.until_ms = Some(until_ms);
+        if !self.zab.was_leased() {
+            self.bound_without_lease(tree, confirmed_ms);
+        }
+        self.counts.kept += self.clients.len() as u64;
+        self.zab.prefer_diff(self.clients.len() > 0 || !self.local.is_empty());
+        self.outputs.push_back(Output::Serve(Service::Kept));
+    }
+
+    /// Limits how long clients are kept after a role without a lease.
+    ///
+    /// A new leader restarts each session's timeout, so waiting two thirds of it is safe during an
+    /// election. But if the old leader is still active, it counts from the session's last report,
+    /// which may already be half a timeout old. That leaves little time to find out whether there
+    /// is an election.
+    fn bound_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
+        for (session, own_ms) in self.clients.sessions() {
+            let Some(timeout_ms) =
+                tree.session_timeout_ms(session).map(|ms| u64::from(ms.min(own_ms).unsigned_abs()))
+            else {
+                continue;
+            };
+            self.keeping.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
+            self.keeping.patience_ms = self.keeping.patience_ms.min(timeout_ms / 12);
+        }
+    }
+
+    /// Holds the requests to resume a session that the last leader has not answered.
+    fn hold_revalidations(&mut self, learning: Learning) {
+        let mut returning: Vec<_> = learning.returning.into_iter().collect();
+        returning.sort_by_key(|(session, _)| *session);
+        for (session, waiting) in returning {
+            let open = waiting.into_iter().filter(|request| !request.is_abandoned);
+            let inputs = open.map(|request| Input::ReopenSession {
+                connection: request.connection,
+                session,
+                timeout_ms: request.timeout_ms,
+            });
+            self.keeping.session_requests.extend(inputs);
+        }
+    }
+
+    /// Moves a leader's clients from its session tracker, which ends with the term, to the table
+    /// that a learner uses.
+    fn keep_own_clients(&mut self, leader: &Leader) {
+        let last = self.zab.last_logged();
+        for (session, connection, timeout_ms) in leader.sessions.connections() {
+            self.clients.attach(session, connection, last, timeout_ms);
+        }
+        for entry in self.in_flight.iter_mut().filter(|entry| entry.opens.is_some()) {
+            let time_out =
+                leader.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
+            entry.body = CreateSessionTxn { time_out }.to_bytes().into();
+        }
+        // The next leader may know these sessions. Their clients lose their connections and ask
+        // again.
+        for denial in &leader.denials {
+            if let Owner::Connection(connection) = denial.asker {
+                self.close(connection);
+            }
+        }
+        // Makes the fronts touch their sessions again, for the next leader.
+        self.options.reports.begin();
+    }
+
+    /// Drops the requests in flight for which no client here waits, and those whose answer may be
+    /// wrong under the next leader.
+    fn keep_requests(&mut self) {
+        for entry in std::mem::take(&mut self.in_flight) {
+            match (&entry.awaits, &entry.origin) {
+                (Awaits::Returned(_), _) => {}
+                (_, None) => {
+                    // If this upgrades a local session, it is unknown whether the session is global
+                    // now.
+                    if let Some(connection) =
+                        entry.opens.and_then(|session| self.clients.remove(session))
+                    {
+                        self.close(connection);
+                    }
+                    continue;
+                }
+                // The proposal that closes the session may be lost with the role. A client that is
+                // told "expired" gives up a session which would then still be alive.
+                (Awaits::Turn(ErrorCode::SESSION_EXPIRED), Some(origin)) => {
+                    let connection = origin.connection;
+                    self.forget_write(connection);
+                    self.close(connection);
+                    continue;
+                }
+                (_, Some(_)) => {}
+            }
+            self.in_flight.push_back(entry);
+        }
+    }
+
+    /// Drops all requests and disconnects all clients, who must treat their writes as undecided.
+    pub(super) fn disconnect_all(&mut self, service: Service) {
+        // Fronts count unanswered writes for back-pressure, so each one has to be released. A
+        // request for a new session is not counted.
+        for entry in std::mem::take(&mut self.in_flight) {
+            if let Some(origin) = entry.origin
+                && origin.op != OpCode::CREATE_SESSION
+            {
+                self.forget_write(origin.connection);
+            }
+        }
+        for (connection, held) in std::mem::take(&mut self.keeping.held) {
+            held.iter().for_each(|_| self.forget_write(connection));
+        }
+        self.keeping.session_requests.clear();
+        self.keeping.ends.clear();
+        self.clients = Default::default();
+        self.zab.prefer_diff(false);
+        // As in Java, local sessions end with the role. A client that resumes one learns that it
+        // has expired.
+        self.local = SessionTracker::new(self.options.tick_ms);
+        self.outputs.push_back(Output::Serve(service));
+    }
+
+    /// Disconnects all kept clients, since the server begins to serve reads only.
+    pub(super) fn stop_keeping(&mut self) {
+        if self.keeping.until_ms.take().is_some() {
+            self.disconnect_all(Service::Waiting);
+        }
+    }
+
+    /// Disconnects all kept clients before a disk step that replaces the tree (`only-forward`). The
+    /// tree would jump over transactions, so watches would miss their events and requests their
+    /// answers.
+    pub(super) fn check_step(&mut self, step: &DiskStep) {
+        let replaces_tree = match step {
+            DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
+            DiskStep::Truncate(to) => to.zxid < self.keeping.committed,
+            DiskStep::SaveAccepted(_)
+            | DiskStep::AnnounceEpoch(_)
+            | DiskStep::CommitEpoch(_)
+            | DiskStep::Barrier(_) => false,
+        };
+        if self.keeping.until_ms.is_some() && replaces_tree && !mutant!(KeptOverSnapshot) {
+            self.disconnect_all(Service::Waiting);
+        }
+    }
+}
+
+/// Client requests while there is no leader.
+impl Core {
+    /// Holds a request to open or resume a session, or refuses it if clients do not wait here.
+    pub(super) fn hold_session_request(&mut self, connection: ConnId, request: Input) {
+        match self.keeping.until_ms {
+            Some(_) => self.keeping.session_requests.push(request),
+            None => self.close(connection),
+        }
+    }
+
+    /// Returns whether a write has to wait for a leader, or for its front to confirm that the
+    /// client is still connected.
+    #[inline]
+    pub(super) fn must_wait(&self, write: &Write) -> bool {
+        (!self.keeping.held.is_empty() && self.keeping.held.contains_key(&write.connection))
+            || self.clients.is_unproven(write.session)
+    }
+
+    pub(super) fn hold(&mut self, write: Write) {
+        let connection = write.connection;
+        if !self.is_here(write.session, connection) {
+            self.forget_write(connection);
+            return self.close(connection);
+        }
+        let is_first = !self.keeping.held.contains_key(&connection);
+        self.keeping.held.entry(connection).or_default().push(Held::Write {
+            write,
+            is_again: false,
+            is_suspect: false,
+        });
+        if is_first && matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
+            self.ask_if_open(connection);
+        }
+    }
+
+    /// Returns the writes of a connection that wait for its front's answer.
+    pub(super) fn held_writes(&self, connection: ConnId) -> impl Iterator<Item = &Write> {
+        self.keeping.held.get(&connection).into_iter().flatten().filter_map(|held| match held {
+            Held::Write { write, .. } => Some(write),
+            Held::Dropped | Held::Answer(_) => None,
+        })
+    }
+
+    fn ask_if_open(&mut self, connection: ConnId) {
+        self.outputs.push_back(Output::Front {
+            front: connection.front,
+            item: Item::AskIfOpen { connection },
+        });
+    }
+
+    pub(super) fn is_here(&self, session: SessionId, connection: ConnId) -> bool {
+        self.clients.connection(session).or_else(|| self.local.get(session)?.connection())
+            == Some(connection)
+    }
+
+    /// Drops the requests of a connection that has closed.
+    pub(super) fn drop_held(&mut self, session: SessionId, connection: ConnId) {
+        // Its client may have resumed the session elsewhere, which this request would undo.
+        if let Role::Learning(learning) = &mut self.role {
+            learning.abandon(session, connection);
+        }
+        self.keeping.session_requests.retain(
+            |request| !matches!(request, Input::ReopenSession { connection: of, .. } if *of == connection),
+        );
+        if !self.keeping.held.is_empty()
+            && let Some(held) = self.keeping.held.remove(&connection)
+        {
+            held.iter().for_each(|_| self.forget_write(connection));
+        }
+    }
+}
+
+/// Resuming under the next leader.
+impl Core {
+    /// Returns whether a transaction of the next leader's history is that of the oldest undecided
+    /// write. If so, the entries before that write are answered.
+    pub(super) fn is_settled_by(&mut self, zxid: Zxid, header: &TxnHeader, payload: &[u8]) -> bool {
+        self.keeping.committed = zxid;
+        let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
+        let Some(at) = self.in_flight.iter().position(is_open) else { return false };
+        let entry = &self.in_flight[at];
+        let is_its_txn = match entry.awaits {
+            Awaits::Txn(proposed) => proposed == zxid,
+            _ if mutant!(HandedOnThoughCommitted) => false,
+            // `own-answer`: session and cxid alone do not identify a request, since a client may
+            // count from 1 on each connection.
+            _ => {
+                entry.txn_id() == (SessionId(header.client_id), header.cxid)
+                    && txn_match::fits(entry.op(), &entry.body, payload)
+            }
+        };
+        // The request went to the leader of one epoch. A lookalike in another epoch is a later
+        // request of a client that has moved.
+        if !is_its_txn || i64::from(zxid.epoch()) != self.keeping.epoch {
+            return false;
+        }
+        // The leader got each earlier `sync` before it proposed this write. So everything that
+        // these wait for precedes the write, and is committed here by now.
+        for sync in
+            self.in_flight.range_mut(..at).filter(|entry| matches!(entry.awaits, Awaits::Sync))
+        {
+            sync.awaits = Awaits::Synced;
+        }
+        self.answer_ready();
+        true
+    }
+
+    /// Begins to serve as a learner.
+    pub(super) fn begin_learning(&mut self, now: Now, tree: &Tree) {
+        // Back at the same leader, the history does not settle the requests in flight: the leader
+        // may have read one from the old link and not proposed it yet. It reads nothing more from
+        // that link, though. So a `sync` on the new link flushes its queue: what is not committed
+        // here when the answer comes never will be.
+        let is_same_leader =
+            self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
+        // A promoted observer is the exception: the link of its former master is still read, and
+        // still owns its sessions.
+        if is_same_leader
+            && !self.keeping.was_fed
+            && self.zab.settles_by_sync()
+            && !self.is_settled()
+        {
+            self.role = Role::Returning;
+            let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
+            return self.zab.request(SessionId::NONE, 0, OpCode::SYNC, body, None);
+        }
+        self.settle();
+        self.learn(now, tree);
+    }
+
+    /// Serves as a learner, now that the fate of every earlier request is known.
+    pub(super) fn learn(&mut self, now: Now, tree: &Tree) {
+        self.role = Role::Learning(Learning::default());
+        self.review_dialect(tree);
+        self.resume(now, tree);
+    }
+
+    /// Begins a term. Kept clients are disconnected if one of their requests might still be
+    /// committed elsewhere (`settled-first`).
+    pub(super) fn settle(&mut self) {
+        if self.keeping.until_ms.is_some() && !self.is_settled() {
+            // The next report must still name their sessions. The clients were answered until now,
+            // so the leader has to count their timeouts from here.
+            let touched = self.clients.take_touched();
+            self.disconnect_all(Service::Waiting);
+            self.clients.restore_touched(touched);
+        }
+        self.keeping.epoch = self.zab.epoch();
+        self.keeping.was_fed = self.zab.is_fed();
+    }
+
+    /// Returns whether the local history shows the outcome of every request in flight
+    /// (`settled-first`).
+    fn is_settled(&self) -> bool {
+        if self.keeping.is_reloaded {
+            // There are no such requests (`stopped-quiet`). But a new leader expects no kept
+            // clients behind an observer master, and would not wait for their report.
+            return !self.zab.is_fed() || self.zab.epoch() == self.keeping.epoch;
+        }
+        // A request that went to the leader of epoch d can only become a transaction of d. Once a
+        // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
+        // the old leader may still commit the request, and resending it would execute it twice.
+        let is_later_epoch = self.zab.epoch() > self.keeping.epoch;
+        (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
+    }
+
+    /// Serves the kept clients again.
+    pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
+        debug_assert!(
+            self.in_flight.is_empty() || self.keeping.epoch == self.zab.epoch(),
+            "settled-first: requests of epoch {} are unsettled",
+            self.keeping.epoch
+        );
+        self.keeping.until_ms = None;
+        self.keeping.ends.clear();
+        self.keeping.patience_ms = WITHOUT_PROSPECT_MS;
+        self.outputs.push_back(Output::Serve(Service::Full));
+        self.let_in();
+        self.keeping.is_reloaded = false;
+        self.clients.begin_term();
+        // Requests in flight are older than those held during the election, so they go first.
+        let later = std::mem::take(&mut self.keeping.held);
+        for entry in std::mem::take(&mut self.in_flight) {
+            self.hold_again(entry);
+        }
+        for (connection, held) in later {
+            self.keeping.held.entry(connection).or_default().extend(held);
+        }
+        debug_assert!(self.in_flight.is_empty(), "done-once: a request is both held and in flight");
+        for request in std::mem::take(&mut self.keeping.session_requests) {
+            match request {
+                Input::OpenSession { connection, timeout_ms } => {
+                    self.open_by_role(now, tree, connection, timeout_ms)
+                }
+                Input::ReopenSession { connection, session, timeout_ms } => {
+                    self.reopen_by_role(now, tree, connection, session, timeout_ms);
+                }
+                other => unreachable!("{other:?} asks for no session"),
+            }
+        }
+        // A client may have closed its connection and moved on while the close is still unread.
+        // Only its front can tell, so nothing is resent before it has checked (`newest-home`).
+        for connection in self.keeping.held.keys().copied().collect::<Vec<_>>() {
+            self.ask_if_open(connection);
+        }
+    }
+
+    /// Admits the waiting clients once everything committed is applied.
+    pub(super) fn let_in(&mut self) {
+        self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
+    }
+
+    /// Holds a request in flight that the last leader has not executed, and never will.
+    fn hold_again(&mut self, mut entry: InFlight) {
+        // Releases its share of the heavy-write window. Otherwise it could block the `StillOpen`
+        // input that it waits for.
+        entry.share = None;
+        if let Awaits::Returned(connection) = entry.awaits {
+            let outcome = Outcome::EarlierWritesApplied { connection };
+            return self.add_commit(Commit { outcome, origin: None, close: None });
+        }
+        let Some(origin) = &entry.origin else { return };
+        let (session, connection) = (origin.session, origin.connection);
+        if origin.op == OpCode::CREATE_SESSION {
+            self.clients.remove(session);
+            if let Ok(CreateSessionTxn { time_out: timeout_ms }) =
+                CreateSessionTxn::read(&mut Reader::new(&entry.body))
+            {
+                self.keeping.session_requests.push(Input::OpenSession { connection, timeout_ms });
+            }
+            return;
+        }
+        if !self.is_here(session, connection) {
+            return self.forget_write(connection);
+        }
+        // `handed-on-once`: the request may be the reason why the last leader has failed. Resent
+        // without a limit, it would bring down one leader after the other. A large one is the most
+        // likely to cause a crash. It does not cause silence, since heartbeats bypass requests.
+        let was_handed_on = entry.was_handed_on && !mutant!(HandedOnAgain);
+        let (may_hand_on, is_suspect) = match self.keeping.cause {
+            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => {
+                (true, was_handed_on)
+            }
+            Some(ElectionCause::Silence) => (!was_handed_on, true),
+            _ => (!was_handed_on && entry.bytes() <= MAX_RESENT_BYTES, true),
+        };
+        debug_assert!(is_suspect || !was_handed_on, "handed-on-once: a failed leader is forgotten");
+        let held = match entry.awaits {
+            Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
+            Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
+                Held::Write { write: entry.into_write(), is_again: true, is_suspect }
+            }
+            Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => {
+                Held::Answer(entry)
+            }
+        };
+        self.keeping.held.entry(connection).or_default().push(held);
+    }
+
+    /// Resends the held requests of a connection that its front has confirmed open.
+    pub(super) fn still_open(&mut self, now: Now, tree: &Tree, connection: ConnId) {
+        if !matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
+            return;
+        }
+        let is_dropped = |held: &Held| matches!(held, Held::Dropped);
+        if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
+            // The requests stay here until the connection has closed, so that none behind the
+            // dropped one is executed.
+            info!(
+                "Closing a client connection after a leader change: its pending request is too \
+                 large to resend, or was already sent to two leaders that failed"
+            );
+            return self.close(connection);
+        }
+        let Some(held) = self.keeping.held.remove(&connection) else { return };
+        let session = held.first().and_then(|held| match held {
+            Held::Write { write, .. } => Some(write.session),
+            Held::Answer(entry) => Some(entry.session),
+            Held::Dropped => None,
+        });
+        let Some(session) = session else { return };
+        // `newest-home`: during the election the client may have given up this connection, moved to
+        // another server and written there. Its older writes here would undo the newer ones.
+        let has_strayed = self.clients.has_strayed(session) && !mutant!(StrayedClientWrites);
+        if !self.is_here(session, connection) || has_strayed {
+            held.iter().for_each(|_| self.forget_write(connection));
+            return self.close(connection);
+        }
+        debug_assert!(self.keeping.until_ms.is_none(), "settled-first: the failover is not over");
+        self.clients.prove(session);
+        // `owner-follows`: a new leader knows no owner until a session's first write.
+        if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
+            self.clients.remove(session);
+            self.role.leading().sessions.attach(session, Some(Owner::Connection(connection)));
+        }
+        for held in held {
+            match held {
+                Held::Write { write, is_again, is_suspect } => {
+                    self.cxids.set_handed_on(is_again);
+                    self.counts.handed_on += u64::from(is_again);
+                    let before = self.in_flight.len();
+                    self.write_by_role(now, tree, write);
+                    self.in_flight
+                        .range_mut(before..)
+                        .for_each(|entry| entry.was_handed_on = is_suspect);
+                }
+                Held::Dropped => unreachable!("the connection was closed"),
+                Held::Answer(entry) => self.in_flight.push_back(entry),
+            }
+        }
+        self.cxids.set_handed_on(false);
+    }
+
+    /// Stores the request of the latest proposal, in case it must be resent to a new leader.
+    #[inline]
+    pub(super) fn remember_request(&mut self, body: Bytes, identities: crate::request::Identities) {
+        if !self.zab.is_standalone()
+            && let Some(last) = self.in_flight.back_mut()
+        {
+            (last.body, last.identities) = (body, Some(identities));
+        }
+    }
+}

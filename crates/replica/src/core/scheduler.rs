@@ -1,0 +1,240 @@
+//! Schedules heavy writes round-robin between connections, so that they neither hold the core's
+//! lock for long nor starve other clients' small writes. A *slice* is the work allowed in one hold
+//! of the lock.
+//!
+//! Work is counted in znodes. A write is *heavy* if it changes many: a large `multi`, a recursive
+//! removal, or the close of a session with ephemerals. It waits in a queue of its connection if a
+//! slice of such work was done since the last tick or sync of the log, or if the *window* of
+//! unanswered heavy writes is full. The window also bounds the pending changes, and what a learner
+//! can send its leader at once. Each [`Input::Tick`] takes one slice, from one connection after the
+//! other.
+//!
+//! To the rest of the core, a delayed write looks as if it had arrived later. Two rules keep that
+//! true:
+//!
+//! - Everything else that its connection submits waits behind it, including the connection's end.
+//! - When the role ends, all queued inputs are handled at once in the next role, like new requests.
+//!
+//! Requests of learners never wait here. A learner relies on their order across its connections,
+//! and on a `sync` flushing all that it has sent before.
+
+use super::{Core, Input, Role, clickhouse};
+use crate::commits::BYTES_PER_ZNODE;
+use crate::request::{ConnId, Now, Work, Write, part_ops};
+use oxkeeper_proto::collections::HashMap;
+use oxkeeper_tree::Tree;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Batch sizes, in znodes. A znode takes about a microsecond in each stage of a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Slices {
+    /// A write of this weight is heavy.
+    pub heavy: usize,
+    /// The work of one hold of the core or the tree. The last transaction may exceed it.
+    pub slice: usize,
+    /// The weight of unanswered heavy writes at which further ones wait. Expiries have a window of
+    /// their own, of the same size.
+    pub window: usize,
+}
+
+impl Slices {
+    /// The production values.
+    pub const DEFAULT: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
+}
+
+/// Length of the shortest part of a `multi`, bytes.
+const PART_BYTES: usize = 19;
+
+/// The weight of the transactions in flight that count against a limit.
+#[derive(Default)]
+pub(super) struct Window(Arc<AtomicUsize>);
+
+/// One transaction's reservation in a [`Window`]. It is released on drop, because a request can
+/// finish in many ways.
+pub(super) struct Share {
+    window: Arc<AtomicUsize>,
+    weight: usize,
+}
+
+impl Window {
+    pub fn weight(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn take(&self, weight: usize) -> Box<Share> {
+        self.0.fetch_add(weight, Ordering::Relaxed);
+        Box::new(Share { window: self.0.clone(), weight })
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.window.fetch_sub(self.weight, Ordering::Relaxed);
+    }
+}
+
+/// The inputs that wait. The back-pressure on the connections bounds them.
+#[derive(Default)]
+pub(super) struct Turns {
+    waiting: HashMap<ConnId, VecDeque<Input>>,
+    /// The keys of `waiting`; the first has the next turn.
+    order: VecDeque<ConnId>,
+    /// Number of all inputs that wait.
+    count: usize,
+    /// When the queue became non-empty, on the monotonic clock.
+    since_ms: u64,
+    /// Weight of the heavy writes since the last tick or sync of the log.
+    spent: usize,
+    window: Window,
+}
+
+impl Turns {
+    #[inline]
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
+    pub fn begin_slice(&mut self) {
+        self.spent = 0;
+    }
+
+    /// Takes the next input of the connection whose turn it is.
+    fn next(&mut self) -> Option<Input> {
+        let connection = self.order.pop_front()?;
+        let inputs = self.waiting.get_mut(&connection).expect("each key has its queue");
+        let input = inputs.pop_front();
+        if inputs.is_empty() {
+            self.waiting.remove(&connection);
+        } else {
+            self.order.push_back(connection);
+        }
+        self.count -= 1;
+        input
+    }
+}
+
+impl Core {
+    /// A cheap filter that returns whether an input must go through [`Core::admit`].
+    #[inline]
+    pub(super) fn may_have_to_wait(&self, input: &Input) -> bool {
+        match input {
+            Input::Write(write) => {
+                self.turns.count > 0
+                    || match Work::of(write.op) {
+                        Work::Fixed => write.body.len() >= self.slices.heavy * BYTES_PER_ZNODE,
+                        Work::Parts => write.body.len() >= self.slices.heavy * PART_BYTES,
+                        Work::Ephemerals | Work::KeeperParts => true,
+                    }
+            }
+            Input::StillOpen { .. } => true,
+            Input::Detach { .. } => self.turns.count > 0,
+            _ => false,
+        }
+    }
+
+    /// Handles an input of a connection now, or lets it wait for its turn.
+    pub(super) fn admit(&mut self, now: Now, tree: &Tree, input: Input) {
+        let (Input::Write(Write { connection, .. })
+        | Input::StillOpen { connection }
+        | Input::Detach { connection, .. }) = input
+        else {
+            unreachable!("{input:?} never waits")
+        };
+        let turns = &self.turns;
+        if turns.count == 0 || !turns.waiting.contains_key(&connection) {
+            let weight = self.weight(tree, &input);
+            if weight < self.slices.heavy || !self.takes_writes() {
+                return self.handle_in_turn(now, tree, input);
+            }
+            if turns.count == 0 && turns.spent < self.slices.slice && self.has_room() {
+                return self.handle_heavy(now, tree, input, weight);
+            }
+        }
+        let turns = &mut self.turns;
+        if turns.count == 0 {
+            turns.since_ms = now.mono_ms;
+        }
+        let inputs = turns.waiting.entry(connection).or_default();
+        if inputs.is_empty() {
+            turns.order.push_back(connection);
+        }
+        inputs.push_back(input);
+        turns.count += 1;
+        self.counts.delayed += 1;
+    }
+
+    /// Handles one slice of the inputs that wait.
+    pub(super) fn take_turns(&mut self, now: Now, tree: &Tree) {
+        self.turns.begin_slice();
+        while self.turns.spent < self.slices.slice && self.next_turn_ms().is_some() {
+            let Some(input) = self.turns.next() else { return };
+            let weight = self.weight(tree, &input);
+            self.handle_heavy(now, tree, input, weight);
+        }
+    }
+
+    /// Returns a time in the past if an input that waits can be handled.
+    #[inline]
+    pub(super) fn next_turn_ms(&self) -> Option<u64> {
+        (self.turns.count > 0 && self.has_room()).then_some(self.turns.since_ms)
+    }
+
+    /// Flushes all queued inputs if the role has ended. This discards a queued `StillOpen`, which
+    /// must not count under another leader.
+    pub(super) fn end_turns(&mut self, now: Now, tree: &Tree) {
+        while !self.takes_writes()
+            && let Some(input) = self.turns.next()
+        {
+            self.handle_in_turn(now, tree, input);
+        }
+    }
+
+    fn takes_writes(&self) -> bool {
+        matches!(self.role, Role::Leading(_) | Role::Learning(_))
+    }
+
+    fn has_room(&self) -> bool {
+        self.turns.window.weight() < self.slices.window && !self.zab.is_draining()
+    }
+
+    fn handle_heavy(&mut self, now: Now, tree: &Tree, input: Input, weight: usize) {
+        self.turns.spent += weight;
+        self.forget_applied(tree);
+        let before = self.in_flight.len();
+        self.dispatch(now, tree, input);
+        if self.in_flight.len() > before
+            && let Some(last) = self.in_flight.back_mut()
+        {
+            last.share = Some(self.turns.window.take(weight));
+        }
+        self.finish_input(now, tree);
+    }
+
+    /// Drops the pending changes that the tree has by now. [`Input::Applied`] may come only after
+    /// several transactions, which is too late for large ones.
+    pub(super) fn forget_applied(&mut self, tree: &Tree) {
+        if let Role::Leading(leader) = &mut self.role {
+            leader.preparer.applied(tree.last_zxid());
+        }
+    }
+
+    fn weight(&self, tree: &Tree, input: &Input) -> usize {
+        let of_write = |write: &Write| {
+            let of_length = write.body.len() / BYTES_PER_ZNODE;
+            match Work::of(write.op) {
+                Work::Fixed => 1 + of_length,
+                Work::Parts => 1 + part_ops(&write.body).count() + of_length,
+                // The request is tiny, so a front can submit many of them at once.
+                Work::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
+                Work::KeeperParts => clickhouse::weight(tree, write.op, &write.body) + of_length,
+            }
+        };
+        match input {
+            Input::Write(write) => of_write(write),
+            Input::StillOpen { connection } => self.held_writes(*connection).map(of_write).sum(),
+            _ => 1,
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Supports the admin commands `who`, `disconnect` and `endsession` on the client port.
+//!
+//! The front passes admin requests ([`oxkeeper_proto::admin_rpc`]) to the thread that answers them,
+//! and closes selected connections. While an operator closes a session, the front bans its client
+//! from reconnecting to it.
+
+use super::{Context, Flow, Front, Stage};
+use crate::frame;
+use crate::inbox::{Answered, FrontShared, Item};
+use crate::request::{ConnId, Identities, Now};
+use core::net::SocketAddr;
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::admin_rpc::{MARK, MAX_BYTES};
+use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
+use std::collections::BTreeMap;
+
+/// The scheme of [`closer`]. No client can authenticate with it.
+const CLOSER_SCHEME: &str = "operator";
+
+/// Returns the identity with which the server itself resumes a banned session, to close it.
+pub fn closer() -> Identity {
+    Identity::new(CLOSER_SCHEME, "")
+}
+
+/// Returns whether this is the identity of [`closer`].
+pub fn is_closer(identity: &Identity) -> bool {
+    &*identity.scheme == CLOSER_SCHEME
+}
+
+/// A pending admin request.
+pub struct Inquiry {
+    /// Connection of the caller.
+    pub connection: ConnId,
+    /// Session of the caller.
+    pub session: SessionId,
+    /// Address of the caller.
+    pub peer: SocketAddr,
+    /// The caller's authenticated identities.
+    pub identities: Identities,
+    /// The JSON text.
+    pub text: Vec<u8>,
+    xid: i32,
+}
+
+impl Inquiry {
+    /// Puts the reply into the inbox of the caller's front, whose reactor has to be woken then.
+    pub fn answer(self, now: Now, front: &FrontShared, text: &[u8]) {
+        let Self { connection, xid, .. } = self;
+        // The time spent waiting for other members is no latency of this server. Clients ignore
+        // the zxid 0.
+        let answers =
+            Answered { xid, op: OpCode::WHO_AM_I, zxid: 0, received_ms: now.mono_ms, write: false };
+        let mut inbox = front.lock_inbox();
+        inbox.reply(connection, answers, |out| {
+            frame::reply(out, xid, 0, |out| {
+                out.extend_from_slice(MARK);
+                out.extend_from_slice(text);
+            });
+        });
+        inbox.items.push(Item::EarlierWritesApplied { connection });
+    }
+}
+
+/// A front's state for operators.
+#[derive(Default)]
+pub(super) struct OnCall {
+    /// Queues an admin request without blocking, or returns false.
+    desk: Option<Box<dyn Fn(Inquiry) -> bool + Send>>,
+    /// Banned sessions. Bounded by the number of `endsession` commands in progress in the ensemble.
+    bars: BTreeMap<SessionId, Bar>,
+}
+
+#[derive(Default)]
+struct Bar {
+    until_ms: u64,
+    /// Whether the client has been refused since the ban was last renewed.
+    has_returned: bool,
+}
+
+impl Front {
+    /// Passes inquiries to `desk` from now on. It must not block, and returns false if it is busy.
+    pub fn take_inquiries(&mut self, desk: Box<dyn Fn(Inquiry) -> bool + Send>) {
+        self.on_call.desk = Some(desk);
+    }
+
+    /// Returns whether a `whoAmI` with this body is answered as an inquiry. Behind unanswered
+    /// requests it is an ordinary one, whose reply keeps its place.
+    #[cold]
+    pub(super) fn is_inquiry(&self, slot: u32, body: &[u8]) -> bool {
+        let is_first = self.flow.pipeline(slot).len() == 0;
+        body.starts_with(MARK) && self.on_call.desk.is_some() && is_first
+    }
+
+    #[cold]
+    pub(super) fn inquire(&mut self, context: &mut Context<'_>, xid: i32, body: &[u8]) -> Flow {
+        let (slot, text) = (context.slot, &body[MARK.len()..]);
+        self.touch(context.now, slot);
+        let id = self.id(slot);
+        let connection = &mut self.connections[slot as usize];
+        let inquiry = || Inquiry {
+            connection: id,
+            session: connection.session,
+            peer: connection.peer,
+            identities: connection.identities.clone(),
+            text: text.to_vec(),
+            xid,
+        };
+        let error = if text.len() > MAX_BYTES {
+            ErrorCode::BAD_ARGUMENTS
+        } else if !self.on_call.desk.as_ref().is_some_and(|desk| desk(inquiry())) {
+            ErrorCode::THROTTLED_OP
+        } else {
+            // Later reads are parked as behind a write, so pings still keep the session alive.
+            self.flow.add_barrier(slot, 1);
+            return Flow::Continue;
+        };
+        frame::header(context.out, xid, 0, error);
+        self.count_sent(slot);
+        Flow::Continue
+    }
+
+    /// Schedules a connection to be closed by its reactor. Returns false if it is already closing.
+    pub fn disconnect(&self, slot: u32) -> bool {
+        let is_open =
+            !matches!(self.connections[slot as usize].stage, Stage::Free | Stage::Closing);
+        if is_open {
+            self.shared.lock_inbox().items.push(Item::Close { connection: self.id(slot) });
+        }
+        is_open
+    }
+
+    /// Bans reconnects to a session for some time. Returns whether a client has tried since the
+    /// last call.
+    pub fn bar(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
+        self.on_call.bars.retain(|_, bar| bar.until_ms > now.mono_ms);
+        let bar = self.on_call.bars.entry(session).or_default();
+        bar.until_ms = now.mono_ms + for_ms;
+        std::mem::take(&mut bar.has_returned)
+    }
+
+    /// Returns the banned sessions, each with the time at which its ban expires.
+    pub(crate) fn bars(&self) -> impl Iterator<Item = (SessionId, u64)> {
+        self.on_call.bars.iter().map(|(session, bar)| (*session, bar.until_ms))
+    }
+
+    /// Returns whether the connection may not resume this session. Once the session has ended, its
+    /// client is let through to learn that.
+    pub(super) fn is_barred(&mut self, context: &Context<'_>, session: SessionId) -> bool {
+        let Some(bar) = self.on_call.bars.get_mut(&session) else { return false };
+        let connection = &self.connections[context.slot as usize];
+        let is_barred = bar.until_ms > context.now.mono_ms
+            && context.tree.session_timeout_ms(session).is_some()
+            && !connection.identities.iter().any(is_closer);
+        bar.has_returned |= is_barred;
+        is_barred
+    }
+}

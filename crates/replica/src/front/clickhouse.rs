@@ -1,0 +1,202 @@
+//! Negotiates the ClickHouse Keeper extensions ([`crate::clickhouse`]) for each connection. It
+//! records the feature flags that the connection has read (its *mark*), and translates its opcodes
+//! accordingly.
+//!
+//! ClickHouse reads the flags once per connection, so the connection is closed if one of them
+//! becomes unavailable.
+
+use super::{Context, Front, Outlets, Stage};
+use crate::clickhouse::{Dialect, MAX_MULTI_READ_BYTES, has_real_flags};
+use crate::java_address::JavaAddress;
+use crate::request::KeeperWrite;
+use log::{info, warn};
+use oxkeeper_base::log_limiter::LogLimiter;
+use oxkeeper_proto::clickhouse::Features;
+use oxkeeper_proto::records::RequestHeader;
+use oxkeeper_proto::{OpCode, Reader, Record as _};
+use oxkeeper_tree::Tree;
+use std::sync::Arc;
+
+/// The body of the `getData` by which ClickHouse asks for the flags: their path, and no watch.
+const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
+/// The versions of Keeper's handshake, each with the setting by which ClickHouse asks for it.
+const VERSIONS: [(i32, &str); 3] =
+    [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")];
+/// From this version on, ClickHouse does not fall back after a ZooKeeper response.
+const FIRST_WITHOUT_FALLBACK: i32 = 11;
+
+#[derive(Default)]
+pub(super) struct Keeper {
+    dialect: Arc<Dialect>,
+    /// One for each of [`VERSIONS`], and one for all others.
+    gates: [LogLimiter; VERSIONS.len() + 1],
+}
+
+impl Front {
+    /// Gives the front the state of the dialect, which it shares with the core. Without this call
+    /// the dialect is off.
+    pub fn speak(&mut self, dialect: Arc<Dialect>) {
+        self.keeper.dialect = dialect;
+    }
+
+    /// Returns the flags that a connection has read.
+    pub fn keeper_mark(&self, slot: u32) -> Features {
+        self.connections[slot as usize].keeper
+    }
+
+    /// Returns the maximum length of a connection's multi-reads, given `jute.maxbuffer`. No other
+    /// request may be longer.
+    #[inline]
+    pub fn max_multi_read_bytes(&self, slot: u32, max_buffer_bytes: usize) -> usize {
+        if self.keeper_mark(slot).contains(Features::MULTI_READ) {
+            max_buffer_bytes.max(MAX_MULTI_READ_BYTES)
+        } else {
+            max_buffer_bytes
+        }
+    }
+
+    /// Returns whether a frame is a multi-read of the dialect.
+    pub fn is_keeper_multi_read(&self, slot: u32, frame: &[u8]) -> bool {
+        let header = RequestHeader::read(&mut Reader::new(frame));
+        self.keeper_mark(slot).contains(Features::MULTI_READ)
+            && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
+    }
+
+    /// Restores the feature flags of a connection after a reload. Returns false if this server
+    /// offers none, so that the connection must be closed. The leader's support is checked when
+    /// serving begins.
+    #[must_use]
+    pub fn restore_keeper_mark(&mut self, tree: &Tree, slot: u32, features: Features) -> bool {
+        let is_spoken = self.keeper.dialect.is_enabled() && !has_real_flags(tree);
+        let is_kept = features.is_empty() || (is_spoken && Features::ALL.contains(features));
+        if is_kept {
+            self.connections[slot as usize].keeper = features;
+        }
+        is_kept
+    }
+
+    /// A cheap filter that returns whether a request must go through [`Front::translate`].
+    #[inline(always)]
+    pub(super) fn may_be_keepers(&self, slot: u32, op: OpCode, body: &[u8]) -> bool {
+        match op {
+            OpCode::GET_DATA => body == FLAGS_REQUEST,
+            OpCode::MULTI | OpCode::MULTI_READ => !self.keeper_mark(slot).is_empty(),
+            _ => op.is_keepers(),
+        }
+    }
+
+    /// Marks the connection if the request asks for the flags. Returns the operation as the rest of
+    /// the server knows it, or `None` if it is unknown on this connection.
+    #[inline(never)]
+    pub(super) fn translate(
+        &mut self,
+        context: &Context<'_>,
+        op: OpCode,
+        body: &[u8],
+    ) -> Option<OpCode> {
+        if op != OpCode::GET_DATA {
+            return self.meaning(context.slot, op, body);
+        }
+        let features = self.keeper.dialect.offer(context.tree).features;
+        if features.is_empty() {
+            return Some(op);
+        }
+        self.connections[context.slot as usize].keeper = features;
+        Some(OpCode::KEEPER_FLAGS)
+    }
+
+    /// Returns the internal opcode for a request, given the connection's feature flags; `None` if
+    /// it is unsupported.
+    pub(super) fn meaning(&self, slot: u32, op: OpCode, body: &[u8]) -> Option<OpCode> {
+        let mark = self.keeper_mark(slot);
+        let has = |needed: Features| !needed.is_empty() && mark.contains(needed);
+        match op {
+            OpCode::MULTI_READ if has(Features::MULTI_READ) => Some(OpCode::KEEPER_MULTI_READ),
+            // Any other multi stays ZooKeeper's. If it has a part of Keeper's, it cannot be decoded
+            // as such.
+            OpCode::MULTI if !mark.is_empty() && has(KeeperWrite::features(op, body)) => {
+                Some(OpCode::KEEPER_MULTI)
+            }
+            OpCode::FILTERED_LIST => has(Features::FILTERED_LIST).then_some(op),
+            OpCode::KEEPER_FLAGS | OpCode::KEEPER_MULTI_READ | OpCode::KEEPER_MULTI => None,
+            _ if op.is_keepers() => has(KeeperWrite::features(op, body)).then_some(op),
+            _ => Some(op),
+        }
+    }
+
+    /// Closes the connections with flags that the new leader does not support.
+    pub(super) fn review_marks(&mut self, outlets: &mut impl Outlets) {
+        let kept = self.keeper.dialect.under_leader();
+        self.close_marked(
+            kept,
+            "the new leader does not support the ClickHouse Keeper extensions",
+            outlets,
+        );
+    }
+
+    /// Closes all marked connections, since the dialect is off from now on.
+    pub(super) fn end_marks(&mut self, outlets: &mut impl Outlets) {
+        self.close_marked(Features::NONE, "a real znode /keeper/feature_flags now exists", outlets);
+    }
+
+    fn close_marked(&mut self, kept: Features, reason: &str, outlets: &mut impl Outlets) {
+        let mut count = 0;
+        for (connection, slot) in self.connections.iter_mut().zip(0..) {
+            if connection.stage == Stage::Open && !kept.contains(connection.keeper) {
+                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                outlets.close(slot);
+                count += 1;
+            }
+        }
+        if count > 0 {
+            info!(
+                "Closing {count} ClickHouse connections that rely on feature flags which are no \
+                 longer offered: {reason}"
+            );
+        }
+    }
+
+    /// Logs a connect request with a version other than ZooKeeper's. Returns false if its
+    /// connection is to be closed.
+    ///
+    /// ZooKeeper ignores the version. From version 11 on, more bytes follow it, so that ZooKeeper
+    /// misreads all other fields and usually answers that a session has expired. Without the
+    /// dialect this server does the same.
+    pub(super) fn check_version(&mut self, context: &Context<'_>, request: &[u8]) -> bool {
+        let version = Reader::new(request).int().unwrap_or(0);
+        if version == 0 {
+            return true;
+        }
+        let known = VERSIONS.iter().position(|(known, _)| *known == version);
+        let is_hopeless = known.is_some() && version >= FIRST_WITHOUT_FALLBACK;
+        let connection = &self.connections[context.slot as usize];
+        let gate = &mut self.keeper.gates[known.unwrap_or(VERSIONS.len())];
+        // One that has waited for a leader was logged when it arrived.
+        if !connection.is_admitted
+            && let Some(more) = gate.pass(context.now.mono_ms)
+        {
+            let advice = match known.map(|at| VERSIONS[at].1) {
+                Some(setting) if is_hopeless => format!(
+                    "ClickHouse requests this version when {setting} is set, and cannot connect. \
+                     Remove the setting from the <zookeeper> section of its configuration"
+                ),
+                Some(setting) => format!(
+                    "ClickHouse requests this version when {setting} is set, and falls back after \
+                     several attempts. Remove the setting from the <zookeeper> section of its \
+                     configuration"
+                ),
+                None => {
+                    "Replying with version 0, as ZooKeeper does. If the client fails to connect, \
+                     disable its protocol extensions"
+                        .to_owned()
+                }
+            };
+            warn!(
+                "Client {} requested protocol version {version}, but only version 0 is supported. \
+                 {advice}{more}",
+                JavaAddress(connection.peer)
+            );
+        }
+        !(is_hopeless && self.keeper.dialect.is_enabled())
+    }
+}

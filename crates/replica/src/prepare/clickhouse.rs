@@ -1,0 +1,154 @@
+//! Validates ClickHouse Keeper writes and turns them into ordinary multi transactions that any
+//! ZooKeeper can read. Each create and delete goes through the standard checks.
+
+use super::subtree::Allowance;
+use super::{Preparation, deletable_parent, valid_path};
+use crate::refusals::Reason;
+use crate::request::{KeeperWrite, NO_EFFECT, Part, WriteRequest, create_flags};
+use oxkeeper_auth::Permissions;
+use oxkeeper_proto::clickhouse::RemoveRecursiveRequest;
+use oxkeeper_proto::records::{CheckVersionRequest, CheckVersionTxn, DeleteRequest};
+use oxkeeper_proto::{ErrorCode, OpCode, Record as _, Write as _, perms, txn};
+
+impl Preparation<'_> {
+    /// Writes the body of the multi that a request becomes.
+    #[inline(never)]
+    pub(super) fn keeper_write(&mut self, request: &KeeperWrite<'_>) -> Result<(), ErrorCode> {
+        if !request.has_paths() {
+            return Err(ErrorCode::MARSHALLING_ERROR);
+        }
+        let (start, budget) = (self.out.len(), *self.ephemeral_budget);
+        self.overlay.permissions = Some(Permissions::default());
+        let prepared = self.keeper_parts(&request.parts);
+        self.overlay.permissions = None;
+        // Without a plan the transaction is applied in full, where its reply is made.
+        self.overlay.known.clear();
+        let Err((failed, error)) = prepared else { return Ok(()) };
+        self.overlay.roll_back();
+        *self.ephemeral_budget = budget;
+        let Some(failed) = failed.filter(|_| request.is_multi) else { return Err(error) };
+        self.out.truncate(start);
+        self.out.int(request.parts.len() as i32);
+        for at in 0..request.parts.len() {
+            let error = match at.cmp(&failed) {
+                std::cmp::Ordering::Less => ErrorCode::OK,
+                std::cmp::Ordering::Equal => error,
+                std::cmp::Ordering::Greater => ErrorCode::RUNTIME_INCONSISTENCY,
+            };
+            self.entry(OpCode::ERROR, |this| {
+                this.out.int(error.0);
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Writes the number of entries, and the entries of all parts. An error comes with the position
+    /// of its part, unless it fails the request as a whole, as it would in a plain multi.
+    fn keeper_parts(&mut self, parts: &[Part<'_>]) -> Result<(), (Option<usize>, ErrorCode)> {
+        let (start, max_length_bytes) = (self.out.len(), self.schemes.max_length_bytes());
+        let (mut count, mut allowance) = (0_i32, Allowance::new(max_length_bytes));
+        self.out.int(0);
+        for (at, part) in parts.iter().enumerate() {
+            let entries = match part {
+                Part::Plain(write) => self.plain_entry(write).map(|()| 1),
+                Part::CheckNotExists(request) => self.check_not_exists(request).map(|()| 1),
+                Part::CreateIfNotExists(create) => self.create_if_not_exists(create).map(|()| 1),
+                Part::RemoveRecursive(request) => self.remove_recursive(request, &mut allowance),
+            };
+            let of_part = |error| ((error != ErrorCode::MARSHALLING_ERROR).then_some(at), error);
+            count += entries.map_err(of_part)? as i32;
+            if self.out.len() > max_length_bytes {
+                return Err((None, self.refuse(Reason::Transaction)));
+            }
+        }
+        self.out[start..start + 4].copy_from_slice(&count.to_be_bytes());
+        Ok(())
+    }
+
+    fn check_not_exists(&mut self, request: &CheckVersionRequest<'_>) -> Result<(), ErrorCode> {
+        let name = valid_path(request.path.as_deref())?;
+        if let Some(node) = self.overlay.get(self.tree, name) {
+            // `exists` tells anybody that a znode is there, but not its version.
+            if request.version != -1 {
+                self.permit(&node, perms::READ)?;
+            }
+            if request.version == -1 || request.version == node.stat.version {
+                return Err(ErrorCode::NODE_EXISTS);
+            }
+        }
+        self.no_effect(name)
+    }
+
+    fn create_if_not_exists(&mut self, create: &WriteRequest<'_>) -> Result<(), ErrorCode> {
+        if matches!(create, WriteRequest::Create { request, .. }
+            if create_flags::is_sequential(request.flags))
+        {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let path = create.path().unwrap_or_default();
+        match self.plain_entry(create) {
+            // A create detects this before it changes anything or checks a quota.
+            Err(ErrorCode::NODE_EXISTS) => self.no_effect(path),
+            // ClickHouse names all ancestors of its znodes, also those whose parents it may not
+            // change. Without the dialect it leaves out the existing ones.
+            Err(ErrorCode::NO_AUTH)
+                if valid_path(Some(path)).is_ok()
+                    && self.overlay.get(self.tree, path).is_some() =>
+            {
+                self.no_effect(path)
+            }
+            created => created,
+        }
+    }
+
+    /// Returns the number of entries. As for a delete, the parent's ACL decides even if the znode
+    /// is missing, so that nobody else learns whether it exists.
+    fn remove_recursive(
+        &mut self,
+        request: &RemoveRecursiveRequest<'_>,
+        allowance: &mut Allowance,
+    ) -> Result<usize, ErrorCode> {
+        let root = request.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
+        if let Some(parent) = self.overlay.get(self.tree, deletable_parent(root)?) {
+            self.permit(&parent, perms::DELETE)?;
+        }
+        let paths = self.subtree(root, request.limit as usize, allowance)?;
+        if paths.is_empty() {
+            return self.no_effect(root).map(|()| 1);
+        }
+        for path in paths.iter().rev() {
+            let delete = DeleteRequest { path: Some(path.into()), version: -1 };
+            self.plain_entry(&WriteRequest::Delete(delete))?;
+        }
+        Ok(paths.len())
+    }
+
+    fn plain_entry(&mut self, write: &WriteRequest<'_>) -> Result<(), ErrorCode> {
+        self.entry(write.txn_type(), |this| this.write(write))
+    }
+
+    /// Writes the entry of a part that succeeds and changes nothing.
+    fn no_effect(&mut self, path: &str) -> Result<(), ErrorCode> {
+        self.entry(OpCode::CHECK, |this| {
+            CheckVersionTxn { path: Some(path.into()), version: NO_EFFECT }.write(this.out);
+            Ok(())
+        })
+    }
+
+    /// Writes an entry of the multi with the body that `fill` writes, or nothing if that fails.
+    fn entry(
+        &mut self,
+        op: OpCode,
+        fill: impl FnOnce(&mut Self) -> Result<(), ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let start = self.out.len();
+        txn::begin_part(self.out, op);
+        let filled = fill(self);
+        match filled {
+            Ok(()) => txn::end_part(self.out, start),
+            Err(_) => self.out.truncate(start),
+        }
+        filled
+    }
+}

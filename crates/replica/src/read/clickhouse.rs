@@ -1,0 +1,217 @@
+//! Executes ClickHouse Keeper's reads: the feature flags, child lists filtered by znode type, and a
+//! multiRead that also allows `exists` and watches.
+
+use super::{Excess, MULTI_READ_LIMIT_BYTES, Reading, Refused, gap_bytes};
+use crate::frame;
+use oxkeeper_auth::Permissions;
+use oxkeeper_proto::clickhouse::{FilteredListRequest, list_kind};
+use oxkeeper_proto::records::{GetDataResponse, MultiHeader, Stat};
+use oxkeeper_proto::{ErrorCode, JuteError, OpCode, Reader, Record, Write as _, perms};
+use oxkeeper_tree::watches::{Mode, Table};
+use oxkeeper_tree::{Node, OwnerKind};
+use std::borrow::Cow;
+
+/// What each child of a filtered list counts in [`MULTI_READ_LIMIT_BYTES`] besides its name. The
+/// server has to look it up even if the reply leaves it out.
+const FILTERED_CHILD_BYTES: usize = 64;
+/// Bounds the work for a long multi-read of short paths. ClickHouse sends up to 10,000 parts.
+const MAX_PARTS: usize = 250_000;
+
+/// A filtered list, or a part of Keeper's multi-read.
+#[derive(Debug)]
+pub struct ReadPart<'a> {
+    /// `exists`, `getData`, `getChildren`, `getChildren2` or a filtered list.
+    pub op: OpCode,
+    /// Path of the znode.
+    pub path: Option<Cow<'a, str>>,
+    /// Whether to set a watch.
+    pub watch: bool,
+    /// Which children a list names, see [`list_kind`].
+    pub kind: u8,
+}
+
+impl<'a> ReadPart<'a> {
+    fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Self, JuteError> {
+        let FilteredListRequest { path, watch, kind } = match op {
+            OpCode::FILTERED_LIST => FilteredListRequest::read(r)?,
+            OpCode::EXISTS | OpCode::GET_DATA | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => {
+                FilteredListRequest {
+                    path: r.ustring()?,
+                    watch: r.boolean()?,
+                    kind: list_kind::ALL,
+                }
+            }
+            _ => return Err(JuteError::UnreasonableLength(op.0)),
+        };
+        Ok(Self { op, path, watch, kind })
+    }
+}
+
+/// Decodes the parts of Keeper's multi-read.
+///
+/// # Errors
+/// A header or record cannot be decoded, an operation is not allowed, or there are too many.
+pub fn read_reads<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, JuteError> {
+    let mut parts = Vec::new();
+    loop {
+        let header = MultiHeader::read(r)?;
+        if header.done {
+            return Ok(parts);
+        }
+        if parts.len() == MAX_PARTS {
+            return Err(JuteError::UnreasonableLength(MAX_PARTS as i32 + 1));
+        }
+        parts.push(ReadPart::read(OpCode(header.kind), r)?);
+    }
+}
+
+/// What the parts of one request share.
+#[derive(Default)]
+struct Tally {
+    permissions: Permissions,
+    /// What counts in [`MULTI_READ_LIMIT_BYTES`] and is not in the buffer of the reply.
+    other_bytes: usize,
+}
+
+impl<'a> Reading<'a> {
+    /// Appends the flags as the data of a znode. The front has made them the body of the request.
+    #[inline(never)]
+    pub(crate) fn keeper_flags(flags: &[u8], out: &mut Vec<u8>) {
+        let stat = Stat { data_length: flags.len() as i32, ..Stat::default() };
+        GetDataResponse { data: Some(flags), stat }.write(out);
+    }
+
+    #[inline(never)]
+    pub(crate) fn filtered_list(
+        &mut self,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        self.read_part(&ReadPart::read(OpCode::FILTERED_LIST, r)?, &mut Tally::default(), out)
+    }
+
+    /// Answers each part by itself, and all from one state of the tree. A part that has failed has
+    /// its own operation in its header and no body. In ZooKeeper's form it has the type -1 and a
+    /// body, on which ClickHouse throws an exception.
+    #[inline(never)]
+    pub(crate) fn keeper_multi_read(
+        &mut self,
+        r: &mut Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        let (begin, mut tally) = (out.len(), Tally::default());
+        for part in read_reads(r)? {
+            let (start, earlier_gaps) = (out.len(), self.gaps.len());
+            let header = |err: ErrorCode| MultiHeader { kind: part.op.0, done: false, err: err.0 };
+            if start - begin + tally.other_bytes > MULTI_READ_LIMIT_BYTES {
+                self.excess = Some(Excess::MultiRead);
+                header(ErrorCode::THROTTLED_OP).write(out);
+                continue;
+            }
+            header(ErrorCode::OK).write(out);
+            if let Err(Refused::Empty(code) | Refused::WithBody(code)) =
+                self.read_part(&part, &mut tally, out)
+            {
+                out.truncate(start);
+                header(code).write(out);
+            }
+            // The tree holds shared data anyway. A shared list may be built for this reply.
+            if part.op != OpCode::GET_DATA {
+                tally.other_bytes += gap_bytes(&self.gaps[earlier_gaps..]);
+            }
+        }
+        super::end_multi(out);
+        Ok(())
+    }
+
+    /// Appends the body of the reply to a part, and sets its watch, by the rules of the single
+    /// read.
+    fn read_part(
+        &mut self,
+        part: &ReadPart<'_>,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        let path = part.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
+        let is_exists = part.op == OpCode::EXISTS;
+        if (is_exists && path.contains('\0')) || part.kind > list_kind::EPHEMERAL {
+            return Err(ErrorCode::BAD_ARGUMENTS.into());
+        }
+        let Some(node) = self.tree.get_near(path, &mut self.near.borrow_mut()) else {
+            if is_exists && part.watch {
+                self.watch(path, Mode::Standard, Table::Data);
+            }
+            return Err(ErrorCode::NO_NODE.into());
+        };
+        self.permit_read(node, tally)?;
+        let table = match part.op {
+            OpCode::EXISTS => {
+                node.stat().append_to(out);
+                self.meter.read(path, 0);
+                Table::Data
+            }
+            OpCode::GET_DATA => {
+                // All that the tree can share is shared. It copies up to 4 KiB of each znode, so
+                // that ClickHouse's largest batch stays below the limit.
+                self.share_data(node, out);
+                node.stat().append_to(out);
+                self.meter.read(path, node.data().map_or(0, <[u8]>::len));
+                Table::Data
+            }
+            _ => {
+                match part.kind {
+                    list_kind::ALL => self.get_children(path, node, out)?,
+                    kind => self.some_children(path, node, kind, tally, out)?,
+                }
+                if part.op != OpCode::GET_CHILDREN {
+                    node.stat().append_to(out);
+                }
+                Table::Child
+            }
+        };
+        if part.watch {
+            self.watch(path, Mode::Standard, table);
+        }
+        Ok(())
+    }
+
+    /// Appends the names of the ephemeral or of the persistent children. That tells something of
+    /// each child's Stat, so the client must be allowed to read them all.
+    fn some_children(
+        &mut self,
+        path: &str,
+        node: Node<'a>,
+        kind: u8,
+        tally: &mut Tally,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refused> {
+        let listed_bytes = self.tree.listed_bytes(node.id());
+        if listed_bytes > frame::MAX_BYTES {
+            self.excess = Some(Excess::Frame);
+            return Err(ErrorCode::MARSHALLING_ERROR.into());
+        }
+        // The whole list counts, also if a child fails it.
+        tally.other_bytes += listed_bytes + FILTERED_CHILD_BYTES * node.child_count();
+        let (start, mut count) = (out.len(), 0_i32);
+        out.int(0);
+        for (name, child) in node.child_nodes() {
+            self.permit_read(child, tally)?;
+            let is_ephemeral = matches!(child.owner_kind(), OwnerKind::Ephemeral(_));
+            if is_ephemeral == (kind == list_kind::EPHEMERAL) {
+                out.ustring(Some(name));
+                count += 1;
+            }
+        }
+        out[start..start + 4].copy_from_slice(&count.to_be_bytes());
+        let names_bytes = out.len() - start - 4;
+        tally.other_bytes = tally.other_bytes.saturating_sub(names_bytes);
+        self.meter.read(path, names_bytes - 4 * count as usize);
+        Ok(())
+    }
+
+    fn permit_read(&self, node: Node<'_>, tally: &mut Tally) -> Result<(), ErrorCode> {
+        let is_permitted = self.tree.is_open(node.id())
+            || tally.permissions.permits(self.schemes, node.acl(), perms::READ, self.identities);
+        if is_permitted { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+    }
+}

@@ -1,0 +1,339 @@
+//! Who is offered which flags, what other clients notice, and what happens at an election.
+
+use super::*;
+use oxkeeper_replica::clickhouse::{Hindrance, Offer};
+use oxkeeper_replica::front::Flow;
+
+fn alone() -> [Op; 4] {
+    [
+        Op::filtered("/", false, 0),
+        Op::absent("/a", -1),
+        Op::ensure("/a", PERSISTENT),
+        Op::remove("/a", 1),
+    ]
+}
+
+impl Ensemble {
+    /// Checks that an operation is treated like the unknown operation 600.
+    #[track_caller]
+    fn expect_unknown(&mut self, client: Client, op: &Op) {
+        let stranger = self.client(client.member, 30_000);
+        let now = self.now(client.member);
+        let Member { front, tree, .. } = &mut self.members[client.member];
+        let mut answer = |slot, op: &Op| {
+            let mut out = Vec::new();
+            (front.frame(now, tree, slot, &op.frame(), &mut out), out)
+        };
+        let expected = answer(stranger.slot, &Op(600, op.1.clone()));
+        assert_eq!((expected.0, answer(client.slot, op)), (Flow::Close, expected), "{}", op.0);
+        assert!(front.submissions().is_empty());
+    }
+}
+
+#[test]
+fn without_the_mark_keepers_operations_are_unknown() {
+    for (is_on, at) in [(false, 0), (false, 2), (true, 0), (true, 2)] {
+        let (mut world, _) = Ensemble::speaking([is_on; 3], |_| {});
+        for op in alone() {
+            let client = world.client(at, 30_000);
+            let unknown = Op(600, op.1.clone());
+            world.expect(client, [(Op::read(4, FLAGS_PATH, is_on), "-101")]);
+            for list in [Op::multi, Op::multi_read] {
+                let expected = world.ask(client, list([unknown.clone()]));
+                let logged = world.members[1].payloads.len();
+                assert_eq!(
+                    (world.ask(client, list([op.clone()])), &*expected),
+                    (expected.clone(), "-5")
+                );
+                let is_logged = at == 2 && list([op.clone()]).0 == 14;
+                assert_eq!(world.members[1].payloads.len(), logged + usize::from(is_logged));
+            }
+            world.expect_unknown(client, &op);
+        }
+    }
+}
+
+#[test]
+fn no_client_may_send_what_the_front_makes_of_a_request() {
+    let mut world = Ensemble::of_keepers();
+    let Op(_, parts) = Op::multi([Op::remove("/a", 1)]);
+    for op in [Op(497, vec![0xfc]), Op(498, Op::multi_read([]).1), Op(499, parts)] {
+        for client in [world.client(2, 30_000), world.clickhouse(2)] {
+            world.expect_unknown(client, &op);
+        }
+    }
+}
+
+#[test]
+fn other_clients_see_no_flags_and_have_their_own_keeper_subtree() {
+    let mut world = Ensemble::of_keepers();
+    let (clickhouse, java) = (world.clickhouse(0), world.client(0, 30_000));
+    world.expect(
+        java,
+        [
+            (Op::read(12, "/", false), "ok zookeeper of 1"),
+            (Op::read(3, "/keeper", false), "-101"),
+            (Op::read(3, FLAGS_PATH, false), "-101"),
+            (Op::read(4, FLAGS_PATH, true), "-101"),
+            (Op::multi_read([Op::read(4, FLAGS_PATH, false)]), "-1:-101"),
+            (Op::set(FLAGS_PATH, b""), "-101"),
+            (Op::create("/keeper"), "ok /keeper"),
+            (Op::create("/keeper/feature_flagz"), "ok /keeper/feature_flagz"),
+            (Op::read(4, "/keeper/feature_flagz", false), "ok 3B v0"),
+            (Op::multi_read([Op::read(4, "/none", false)]), "-1:-101"),
+        ],
+    );
+    world.expect(clickhouse, [(Op::filtered("/keeper", false, 0), "ok feature_flagz of 1")]);
+    assert!(!world.is_closed(clickhouse));
+    world.clickhouse(0);
+}
+
+#[test]
+fn a_real_znode_switches_the_dialect_off_while_it_exists() {
+    let (mut world, dialects) = Ensemble::speaking([true; 3], |_| {});
+    let marked = [0, 1, 2].map(|at| world.clickhouse(at));
+    let java = world.client(0, 30_000);
+    world.ask(java, Op::create("/keeper"));
+    world.ask(java, Op::creation(1, FLAGS_PATH, EPHEMERAL, perms::ALL));
+    assert!(marked.iter().all(|client| world.is_closed(*client)) && !world.is_closed(java));
+    let Member { tree, front, .. } = &mut world.members[0];
+    let expected = Offer { features: Features::NONE, hindrance: Some(Hindrance::RealNode) };
+    assert_eq!(dialects[0].offer(tree), expected);
+    assert!(!front.restore_keeper_mark(tree, java.slot, Features::READS));
+
+    let client = world.client(0, 30_000);
+    world.expect(client, [(Op::read(4, FLAGS_PATH, false), "ok 3B v0")]);
+    world.expect_unknown(client, &Op::filtered("/", false, 0));
+    world.send(java, &close(1));
+    let client = world.clickhouse(0);
+    world.expect(client, [(Op::remove("/keeper", 1), "ok")]);
+}
+
+#[test]
+fn a_mark_is_restored_only_where_the_option_is_on() {
+    let (mut world, _) = Ensemble::speaking([true, false, true], |_| {});
+    let clients = [0, 1].map(|at| world.client(at, 30_000));
+    let mut restore = |client: Client, features| {
+        let Member { tree, front, .. } = &mut world.members[client.member];
+        (front.restore_keeper_mark(tree, client.slot, features), front.keeper_mark(client.slot))
+    };
+    assert_eq!(restore(clients[1], Features::NONE), (true, Features::NONE));
+    assert_eq!(restore(clients[1], Features::ALL), (false, Features::NONE));
+    assert_eq!(restore(clients[0], Features(0xff)), (false, Features::NONE));
+    assert_eq!(restore(clients[0], Features::ALL), (true, Features::ALL));
+    world.expect(clients[0], [(Op::remove("/a", 1), "ok")]);
+}
+
+#[test]
+fn under_a_leader_without_the_dialect_only_reads_are_offered() {
+    let (mut world, dialects) = Ensemble::speaking([true, true, false], |_| {});
+    let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).hindrance);
+    assert_eq!(offers, [Some(Hindrance::Leader), Some(Hindrance::Disabled)]);
+    let reader = world.clickhouse_with(0, Features::READS);
+    for op in &alone()[1..] {
+        let client = world.clickhouse_with(0, Features::READS);
+        let logged = world.members[2].logged.len();
+        world.expect(client, [(Op::multi([op.clone()]), "-5")]);
+        assert_eq!(world.members[2].logged.len(), logged);
+        world.expect_unknown(client, op);
+    }
+    world.kill(2);
+    world.wait_for_leader_after(2);
+    world.expect(
+        reader,
+        [
+            (Op::multi([Op::create("/a")]), "1:ok /a"),
+            (Op::multi_read([Op::read(3, "/b", false)]), "3:-101"),
+        ],
+    );
+    world.clickhouse(0);
+}
+
+#[test]
+fn a_member_in_read_only_mode_offers_only_reads() {
+    let (mut world, dialects) =
+        Ensemble::speaking([true; 3], |core| core.read_only_after_ms = Some(2000));
+    world.kill(1);
+    world.kill(2);
+    let mut now = world.now(0);
+    let Member { core, tree, .. } = &mut world.members[0];
+    assert_eq!(dialects[0].offer(tree).features, Features::ALL, "during an election");
+    now.mono_ms += 2000;
+    core.handle(now, tree, Input::Tick);
+    assert!(core.is_read_only());
+    let expected = Offer { features: Features::READS, hindrance: Some(Hindrance::NoLeader) };
+    assert_eq!(dialects[0].offer(tree), expected);
+}
+
+/// Each of them has another answer if it is carried out a second time, or out of order.
+fn sequence() -> ([Op; 7], [&'static str; 7]) {
+    let ops = [
+        Op::absent("/a", -1),
+        Op::multi([Op::absent("/a", -1), Op::ensure("/a", PERSISTENT), Op::create("/a/b")]),
+        Op::ensure("/a/b/c", PERSISTENT),
+        Op::remove("/a", 2),
+        Op::multi([Op::remove("/a/b", 2), Op::absent("/a", -1)]),
+        Op::multi([Op::check("/a/b/c", 0), Op::remove("/a/b", 2), Op::set("/a", b"once")]),
+        Op::remove("/a/b", 1),
+    ];
+    let answers = [
+        "ok",
+        "501:ok, 502:ok /a, 1:ok /a/b",
+        "ok /a/b/c",
+        "-111",
+        "-1:0, -1:-110",
+        "13:ok, 503:ok, 5:ok v1",
+        "ok",
+    ];
+    (ops, answers)
+}
+
+#[test]
+fn an_election_among_speakers_closes_nothing_and_carries_out_each_write_once() {
+    let (ops, answers) = sequence();
+    // The client's member follows or leads afterwards. The old leader has proposed the first
+    // writes.
+    for (at, proposed) in [0, 1].into_iter().flat_map(|at| (0..=7).map(move |count| (at, count))) {
+        let mut world = Ensemble::of_keepers();
+        let client = world.clickhouse(at);
+        let before = world.members[at].logged.len();
+        (0..2).for_each(|follower| world.members[follower].is_log_stuck = true);
+        world.send_all(client, &ops[..proposed]);
+        world.stop(2);
+        world.send_all(client, &ops[proposed..]);
+        world.kill(2);
+        (0..2).for_each(|follower| world.release_log(follower));
+        world.wait_for_leader_after(2);
+        assert_eq!(world.answers(client, &ops), answers, "member {at}, {proposed} proposed");
+        assert_eq!(world.members[at].logged.len() - before, ops.len());
+        assert_eq!((world.handed_on(at), world.is_closed(client)), (7 - proposed as u64, false));
+        world.check_log();
+    }
+}
+
+#[test]
+fn a_leader_that_resigns_answers_its_own_writes_from_the_next_history() {
+    let (ops, answers) = sequence();
+    let mut world = Ensemble::of_keepers();
+    let client = world.clickhouse(2);
+    world.hold_commits();
+    world.send_all(client, &ops[..4]);
+    (0..2).for_each(|at| world.stop(at));
+    world.reset_links(2);
+    world.send_all(client, &ops[4..]);
+    (0..2).for_each(|at| world.go_on(at, None));
+    world.commit();
+    world.wait_for_leader_after(3);
+    assert_eq!(
+        (world.answers(client, &ops), world.is_closed(client)),
+        (answers.map(String::from).to_vec(), false)
+    );
+}
+
+#[test]
+fn a_write_is_not_handed_on_to_a_leader_without_the_dialect() {
+    // A front that is busy hears of the new leader only after it has submitted the writes.
+    for is_front_busy in [false, true] {
+        for local_sessions in [LocalSessions::Off, LocalSessions::On] {
+            let (mut world, _) = Ensemble::speaking([true, false, true], |core| {
+                core.local_sessions = local_sessions
+            });
+            let (client, idle, java) =
+                (world.clickhouse(0), world.clickhouse(0), world.client(0, 30_000));
+            let ops = [Op::ensure("/a", PERSISTENT), Op::create("/behind")];
+            let logged = world.members[1].logged.len();
+            world.stop(2);
+            if !is_front_busy {
+                world.send_all(client, &ops);
+            }
+            world.delay_front(0, is_front_busy);
+            world.kill(2);
+            world.wait_for_leader_after(2);
+            assert_eq!(world.leader(), 1);
+            if is_front_busy {
+                world.send_all(client, &ops);
+                let connection = world.members[0].front.connections().next().unwrap().id;
+                world.handle(0, Input::StillOpen { connection });
+                world.delay_front(0, false);
+            }
+            assert_eq!(world.answers(client, &ops), [""; 0]);
+            assert_eq!([client, idle, java].map(|one| world.is_closed(one)), [true, true, false]);
+            assert_eq!(world.members[1].logged.len(), logged);
+            world.expect(java, [(Op::create("/behind"), "ok /behind")]);
+            world.clickhouse_with(0, Features::READS);
+        }
+    }
+}
+
+/// A connection at a member on ZooKeeper may use the same session and cxid.
+#[test]
+fn the_transaction_of_another_request_is_no_answer() {
+    let create = Op::ensure("/a/x", PERSISTENT);
+    for (asked, carried_out) in [
+        (Op::remove("/a", 9), Op::multi([Op::delete("/a/b")])),
+        (Op::remove("/a", 9), Op::multi([Op::delete("/ab"), Op::delete("/a/b"), Op::delete("/a")])),
+        (Op::remove("/a/b", 9), Op::multi([Op::delete("/a/b"), Op::delete("/a")])),
+        (Op::absent("/a", 7), Op::multi([Op::check("/a", 0)])),
+        (create.clone(), Op::multi([Op::create("/a/xy")])),
+        (create, Op::create("/a/x")),
+    ] {
+        let mut world = Ensemble::of_keepers();
+        let client = world.clickhouse(0);
+        world.create_all(client, ["/a", "/a/b", "/ab"]);
+        world.stop(2);
+        world.send(client, &asked.frame());
+        let Some(Mail::Core(Input::Packet { packet, .. })) = world.members[2].mail.back_mut()
+        else {
+            panic!("the request is on its way")
+        };
+        let session_and_cxid = &packet.data.as_ref().unwrap()[..12];
+        let other = [session_and_cxid, &carried_out.0.to_be_bytes(), &carried_out.1].concat();
+        packet.data = Some(other.into());
+        world.go_on(2, None);
+        assert_eq!((world.replies(client), world.is_closed(client)), (vec![], true));
+    }
+}
+
+#[test]
+fn a_leader_without_the_dialect_refuses_what_a_learner_should_not_have_sent() {
+    let (mut world, _) = Ensemble::speaking([true, true, false], |_| {});
+    let client = world.client(0, 30_000);
+    world.stop(2);
+    world.send(client, &Op::delete("/a").frame());
+    let Some(Mail::Core(Input::Packet { packet, .. })) = world.members[2].mail.back_mut() else {
+        panic!("the request is on its way")
+    };
+    let mut data = packet.data.as_ref().unwrap().to_vec();
+    data[12..16].copy_from_slice(&503_i32.to_be_bytes());
+    packet.data = Some(data.into());
+    world.go_on(2, None);
+    assert_eq!(world.last_logged(0), "-6");
+}
+
+#[test]
+fn handshakes_that_cannot_succeed_are_closed_if_the_option_is_on() {
+    for is_on in [false, true] {
+        let (mut world, _) = Ensemble::speaking([is_on; 3], |_| {});
+        for (version, extra) in [(0, 0), (10, 0), (11, 1), (12, 2), (13, 0), (-1, 0)] {
+            let mut frame = i32::to_be_bytes(version).to_vec();
+            frame.resize(4 + extra + 8, 0);
+            frame.int(30_000);
+            frame.long(0);
+            frame.buffer(Some(&[0; 16]));
+            frame.push(1);
+            // The length of the frame does not count the extra bytes.
+            frame.truncate(45);
+            let now = world.now(0);
+            let Member { front, tree, .. } = &mut world.members[0];
+            let (slot, mut out) = (front.accept(now, "127.0.0.1:1".parse().unwrap()), Vec::new());
+            let flow = front.frame(now, tree, slot, &frame, &mut out);
+            // ZooKeeper takes a part of the timeout for a session, and answers that it has expired.
+            let expected = match extra {
+                0 => (Flow::Pause, 0),
+                _ if is_on => (Flow::Drop, 0),
+                _ => (Flow::Close, 41),
+            };
+            assert_eq!((flow, out.len()), expected, "version {version}");
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The leader's side of the lease protocol: decides whether to grant leases, and detects the loss
+//! of its quorum.
+//!
+//! Leases and fast failure detection are enabled together, and only while every connected voter
+//! supports them. A ZooKeeper follower waits syncLimit for a silent leader and serves clients
+//! meanwhile. A faster election could expire their sessions without their knowledge, and might lack
+//! a quorum without that follower.
+
+use super::Leading;
+use crate::learner::{Learner, Stage};
+use crate::lease::message::Beat;
+use crate::lease::timeout::HEARTBEAT_MS;
+use crate::packet::{Heartbeat, Packet, PacketKind};
+use crate::shared::{NOT_FOLLOWED, Reason, Shared};
+use oxkeeper_proto::mutant;
+
+#[derive(Default)]
+pub(super) struct Heartbeats {
+    /// When the learners are next checked.
+    next_ms: u64,
+    /// Since when the learners are told to hold leases, milliseconds.
+    leased_since_ms: Option<u64>,
+}
+
+impl Leading {
+    /// When [`Self::beat`] is due.
+    pub(super) fn next_heartbeat_ms(&self, shared: &Shared) -> u64 {
+        if self.is_leased() || self.may_lease(shared) { self.heartbeats.next_ms } else { u64::MAX }
+    }
+
+    pub fn is_leased(&self) -> bool {
+        self.heartbeats.leased_since_ms.is_some()
+    }
+
+    fn all_voters(&self, shared: &Shared, is_so: impl Fn(&Learner) -> bool) -> bool {
+        self.learners
+            .iter()
+            .filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid))
+            .all(is_so)
+    }
+
+    /// Returns whether leases can be used. The oracle of two voters decides by the link, not by
+    /// silence, so there are none with it.
+    fn may_lease(&self, shared: &Shared) -> bool {
+        self.is_established()
+            && shared.takes_leases()
+            && shared.oracle.is_none()
+            && self.all_voters(shared, |l| l.takes_leases)
+    }
+
+    /// Returns whether the role is about to end as planned, so that followers are expected to
+    /// disconnect.
+    pub(super) fn is_departing(&self) -> bool {
+        self.is_deposed || self.is_draining()
+    }
+
+    /// Enables or disables leases, and updates which learners may get one.
+    pub(super) fn update_leases(&mut self, now_ms: u64, shared: &Shared) {
+        let is_leased = self.may_lease(shared);
+        let since_ms = &mut self.heartbeats.leased_since_ms;
+        *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
+        let mut vitals = shared.vitals.lock();
+        vitals.set_learners(
+            self.learners.iter().filter(|l| l.stage >= Stage::CaughtUp).map(|l| l.sid),
+        );
+        vitals.set_unleased(now_ms, is_leased && self.learners.has_unleased());
+        vitals.set_limited(now_ms, is_leased);
+        vitals.confirm(now_ms);
+    }
+
+    /// Updates the leases and checks the quorum, ten times a second.
+    ///
+    /// # Errors
+    /// The learners that are still connected do not form a quorum.
+    pub(super) fn beat(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+        if now_ms < self.next_heartbeat_ms(shared) {
+            return Ok(());
+        }
+        self.heartbeats.next_ms = now_ms + HEARTBEAT_MS;
+        let was_leased = self.is_leased();
+        self.update_leases(now_ms, shared);
+        if was_leased != self.is_leased() {
+            self.ping(now_ms, shared, false);
+        }
+        self.check_links(shared)
+    }
+
+    /// Returns whether no quorum has been heard within the silence timeout. A learner that is
+    /// catching up may be silent for longer.
+    pub fn is_unanswered(&self, now_ms: u64, shared: &Shared) -> bool {
+        let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
+        let Some(since_ms) = since_ms else { return false };
+        let timeout_ms = shared.silence_timeout_ms();
+        !self.is_quorum(shared, |learner| {
+            // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
+            // link.
+            let by_beat_ms =
+                if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(learner.sid) };
+            let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
+            learner.gets_broadcasts()
+                && (learner.stage < Stage::Serving
+                    || shared.awake.silence_ms(heard_ms, now_ms) < timeout_ms)
+        })
+    }
+
+    /// Ends the role at once if the link that has ended was needed for the quorum. Its followers
+    /// have stopped, or have elected another leader while this one was paused. With an oracle the
+    /// leader may continue alone, which the next round of PINGs decides.
+    pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
+        let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
+        let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
+        if is_left && !mutant!(LeadsWithoutLinks) { Err(NOT_FOLLOWED) } else { Ok(()) }
+    }
+
+    /// Answers a heartbeat that has come over a link.
+    pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
+        let answer =
+            Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
+        if let Some(answer) = answer {
+            shared.send(self.learners[at].link, answer.to_packet());
+        }
+    }
+
+    /// Sends UPTODATE. A learner with a lease is asked for a session report at once, because no
+    /// session can expire before its first one.
+    pub(super) fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+        let heartbeat = self.heartbeat_for(shared, &self.learners[at], false);
+        self.learners[at].heard(now_ms);
+        self.learners.up_to_date(shared, at, heartbeat);
+        if heartbeat.grants_leases {
+            self.ping_one(now_ms, shared, at, true);
+        }
+    }
+
+    fn heartbeat_for(
+        &self,
+        shared: &Shared,
+        learner: &Learner,
+        asks_for_sessions: bool,
+    ) -> Heartbeat {
+        Heartbeat {
+            grants_leases: self.is_leased() && learner.takes_leases,
+            hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
+            asks_for_sessions,
+            is_stalled: shared.is_stalled,
+            ..Heartbeat::default()
+        }
+    }
+
+    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that ZooKeeper
+    /// leaders send, too.
+    pub(super) fn ping_for(
+        &self,
+        shared: &Shared,
+        learner: &Learner,
+        asks_for_sessions: bool,
+    ) -> Packet {
+        match learner.past {
+            None => Packet::new(PacketKind::PING, self.last_proposed),
+            Some(_) => Packet::with_data(
+                PacketKind::PING,
+                self.last_proposed,
+                self.heartbeat_for(shared, learner, asks_for_sessions).encode(),
+            ),
+        }
+    }
+}

@@ -1,0 +1,447 @@
+//! The heartbeat protocol that renews leases and shows which servers are alive
+//! (`life-does-not-queue`, `told-before-expiry`).
+//!
+//! [`crate::Peer`] shares its lock and its connections with client requests, which can block either
+//! for seconds. That must not make the server look dead. This state machine therefore has its own
+//! lock, and the election thread drives it through [`Vitals::hear`] and [`Vitals::tick`]. The peer
+//! sets the role and reads the results.
+//!
+//! A renewal takes place ten times a second:
+//!
+//! 1. The learner sends `Renew` with its current time.
+//! 2. The leader replies with `Grant`, which echoes that time and says how long ago a quorum
+//!    last confirmed the leader. The echoed time minus that age is the new base of the learner's
+//!    [`lease`].
+//! 3. The next `Renew` echoes the leader's time from the grant, which confirms the leader as of
+//!    that time.
+//!
+//! Each timestamp is compared only on the server that took it, so clocks need not be synchronised.
+
+use crate::lease::grants::Grants;
+use crate::lease::message::{Beat, Meaning};
+use crate::lease::timeout::HEARTBEAT_MS;
+use crate::lease::{Lease, Outage, UNLIMITED, Whereabouts};
+use crate::quorum::{Quorum, Sid};
+use oxkeeper_base::unpoisoned;
+use oxkeeper_proto::mutant;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// How long an observer without lease support is assumed to stay connected after it was last
+/// reported.
+const UNLEASED_MS: u64 = 1000;
+/// How long a refused connection is remembered. Probes trigger a new attempt every second.
+const REFUSED_MS: u64 = 2000;
+
+/// The heartbeat and lease state of one server. It has its own lock, so that client requests cannot
+/// delay heartbeats.
+pub struct Vitals(Mutex<State>);
+
+pub(crate) struct State {
+    me: Sid,
+    /// The quorum rules of the active configuration and of a pending one.
+    quorums: Vec<Quorum>,
+    part: Part,
+    /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
+    /// the role.
+    base_ms: u64,
+    readers: Vec<Arc<Lease>>,
+    /// When the next heartbeats are due.
+    next_ms: u64,
+    /// The last round trip between the leader and a voter, or this learner.
+    round_trip_ms: u64,
+    /// A learner that has no lease support is connected to this member.
+    has_unleased: bool,
+    /// When such a learner was last known to be connected anywhere in the ensemble.
+    unleased_ms: Option<u64>,
+    /// This server has no contact with a leader.
+    is_adrift: bool,
+    /// The voters are probed until then.
+    probes_until_ms: u64,
+    /// When each voter last answered a probe, and when it last reported having no leader.
+    reached_ms: BTreeMap<Sid, u64>,
+    adrift_ms: BTreeMap<Sid, u64>,
+    /// When each voter has last refused an election connection.
+    refused_ms: BTreeMap<Sid, u64>,
+}
+
+/// Whether this server grants leases (leader), holds one (learner), or neither.
+enum Part {
+    None,
+    Granting(Grants),
+    Holding(Holding),
+}
+
+/// A learner that renews its lease.
+struct Holding {
+    leader: Sid,
+    epoch: i64,
+    via: Sid,
+    since_ms: u64,
+    /// The leader's time in the last grant.
+    echo_ms: u64,
+    /// When the last grant arrived; initially `since_ms`.
+    heard_ms: u64,
+}
+
+impl Vitals {
+    pub(crate) fn new(me: Sid) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(State {
+            me,
+            quorums: Vec::new(),
+            part: Part::None,
+            base_ms: 0,
+            readers: Vec::new(),
+            next_ms: 0,
+            round_trip_ms: 0,
+            has_unleased: false,
+            unleased_ms: None,
+            is_adrift: true,
+            probes_until_ms: 0,
+            reached_ms: BTreeMap::new(),
+            adrift_ms: BTreeMap::new(),
+            refused_ms: BTreeMap::new(),
+        })))
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        unpoisoned(self.0.lock())
+    }
+
+    /// Returns a new lock-free view of the lease, for one thread that serves clients.
+    pub fn lease(&self) -> Arc<Lease> {
+        let mut state = self.lock();
+        let lease = Arc::new(Lease::new(state.base_ms));
+        state.readers.push(lease.clone());
+        lease
+    }
+
+    /// Handles a heartbeat from the election connection with `from`. Returns the answer.
+    pub fn hear(&self, now_ms: u64, from: Sid, beat: Beat) -> Option<Beat> {
+        // `Reported` proves that a session report has arrived only if it follows that report on the
+        // quorum connection, so it is ignored here.
+        let is_fit = beat.from == from && !matches!(beat.meaning, Meaning::Reported { .. });
+        is_fit.then(|| self.lock().hear(now_ms, beat, true)).flatten()
+    }
+
+    /// Records that a server has refused an election connection.
+    pub fn refused(&self, now_ms: u64, by: Sid) {
+        let mut state = self.lock();
+        if state.quorums.iter().any(|quorum| quorum.is_voter(by)) {
+            state.refused_ms.insert(by, now_ms);
+        }
+    }
+
+    /// When [`Self::tick`] is due, milliseconds on the clock of [`crate::Peer::handle`].
+    pub fn next_timer_ms(&self) -> u64 {
+        self.lock().next_ms
+    }
+
+    /// Returns the heartbeats that are due, for the election connections. One that cannot be sent
+    /// at once may be dropped.
+    pub fn tick(&self, now_ms: u64) -> Vec<Beat> {
+        let mut state = self.lock();
+        if now_ms < state.next_ms {
+            return Vec::new();
+        }
+        state.next_ms = now_ms + HEARTBEAT_MS;
+        state.confirm(now_ms);
+        let voters = state
+            .quorums
+            .iter()
+            .flat_map(Quorum::voters)
+            .filter(|sid| **sid != state.me && now_ms < state.probes_until_ms);
+        let probes =
+            voters.map(|to| Beat { from: state.me, to: *to, epoch: 0, meaning: Meaning::Probe });
+        probes.chain(state.renewal(now_ms)).collect()
+    }
+
+    /// Returns the earliest time at which the leader may expire a session. By then every server has
+    /// disconnected its client.
+    pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
+        match &self.lock().part {
+            Part::Granting(grants) => grants.earliest_expiry_ms(session),
+            Part::None | Part::Holding(_) => 0,
+        }
+    }
+}
+
+/// Role changes, called by the peer.
+impl State {
+    pub fn set_quorums(&mut self, quorums: Vec<Quorum>) {
+        self.quorums = quorums;
+    }
+
+    /// Starts granting leases. A quorum accepted the epoch after `elected_ms`, so no newer leader
+    /// existed at that time.
+    pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
+        self.part = Part::Granting(Grants::new(epoch, elected_ms));
+    }
+
+    /// Tells a leader which learners are up to date. Only these, and the observers that they feed,
+    /// get leases.
+    pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
+        if let Part::Granting(grants) = &mut self.part {
+            grants.set_learners(learners);
+        }
+    }
+
+    /// Begins to ask a leader for leases, unless this member does already.
+    pub fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
+        if !matches!(self.part, Part::Holding(_)) {
+            self.part = Part::Holding(Holding {
+                leader,
+                epoch,
+                via,
+                since_ms: now_ms,
+                echo_ms: 0,
+                heard_ms: now_ms,
+            });
+        }
+    }
+
+    /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
+    /// because every renewal confirms the old leader.
+    pub fn resign(&mut self) {
+        (self.part, self.has_unleased) = (Part::None, false);
+    }
+
+    pub fn has_resigned(&self) -> bool {
+        matches!(self.part, Part::None)
+    }
+
+    /// Records whether a learner that has no lease support is connected to this member.
+    pub fn set_unleased(&mut self, now_ms: u64, has_unleased: bool) {
+        self.has_unleased = has_unleased;
+        self.note_unleased(now_ms, has_unleased);
+    }
+
+    fn note_unleased(&mut self, now_ms: u64, is_known: bool) {
+        if is_known {
+            self.unleased_ms = Some(now_ms);
+        }
+    }
+
+    /// When a learner that has no lease support was last known to be connected.
+    pub fn unleased_ms(&self) -> Option<u64> {
+        self.unleased_ms
+    }
+}
+
+/// The lease.
+impl State {
+    /// Enables or disables the lease. A newly enabled lease starts now; until then the server
+    /// needed none, like ZooKeeper.
+    pub fn set_limited(&mut self, now_ms: u64, is_limited: bool) {
+        if is_limited == (self.base_ms == UNLIMITED) {
+            self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
+        }
+    }
+
+    pub fn base_ms(&self) -> u64 {
+        self.base_ms
+    }
+
+    /// Continues with the lease of the process before a reload. It has not lapsed in between.
+    pub fn restore(&mut self, base_ms: u64) {
+        self.base_ms = base_ms;
+        self.readers.iter().for_each(|lease| lease.renew(base_ms, 0));
+    }
+
+    /// Moves the base forward.
+    pub fn renew(&mut self, now_ms: u64, base_ms: u64) {
+        if base_ms > self.base_ms {
+            self.set_base(now_ms, base_ms);
+        }
+    }
+
+    /// Ends the lease, so that all clients are disconnected and new ones refused until it is
+    /// renewed.
+    pub fn revoke(&mut self, now_ms: u64) -> bool {
+        let had_one = self.base_ms != 0;
+        self.set_base(now_ms, 0);
+        had_one
+    }
+
+    pub fn set_outage(&self, outage: Outage) {
+        self.readers.iter().for_each(|lease| lease.set_outage(outage));
+    }
+
+    fn set_base(&mut self, now_ms: u64, base_ms: u64) {
+        let age_ms = now_ms.saturating_sub(std::mem::replace(&mut self.base_ms, base_ms));
+        self.readers.iter().for_each(|lease| lease.renew(base_ms, age_ms));
+    }
+
+    /// Renews the lease of a leader: its base is the last confirmation by a quorum.
+    pub fn confirm(&mut self, now_ms: u64) {
+        if let Some(confirmed_ms) = self.confirmed_ms(now_ms, self.me) {
+            self.renew(now_ms, confirmed_ms);
+        }
+    }
+
+    /// Returns when a quorum last confirmed this leader, counting the leader and `present` as
+    /// confirming it now. No newer leader can have been established before that time.
+    pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
+        let Part::Granting(grants) = &self.part else { return None };
+        Some(self.latest_quorum_ms(|sid| {
+            if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }
+        }))
+    }
+
+    /// Returns the latest time `t` for which the voters with `time_ms(voter) >= t` form a quorum.
+    fn latest_quorum_ms(&self, time_ms: impl Fn(Sid) -> u64) -> u64 {
+        let is_reached = |at_ms: &u64| {
+            self.quorums.iter().all(|quorum| quorum.is_reached(|sid| time_ms(sid) >= *at_ms))
+        };
+        self.quorums
+            .iter()
+            .flat_map(Quorum::voters)
+            .map(|sid| time_ms(*sid))
+            .filter(is_reached)
+            .max()
+            .unwrap_or(0)
+    }
+}
+
+/// Heartbeats.
+impl State {
+    /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
+    /// answer.
+    pub fn hear(&mut self, now_ms: u64, beat: Beat, is_direct: bool) -> Option<Beat> {
+        let Beat { from, to, epoch, meaning } = beat;
+        let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
+        let answer = match (meaning, &mut self.part) {
+            _ if to != self.me => return None,
+            (
+                Meaning::Renew { since_ms, sent_ms, echo_ms, round_trip_ms, via, has_unleased },
+                Part::Granting(grants),
+            ) if grants.epoch == epoch => {
+                if echo_ms > now_ms || !grants.grant(now_ms, from, via, since_ms, echo_ms) {
+                    return None;
+                }
+                if is_voter {
+                    self.round_trip_ms = round_trip_ms;
+                }
+                self.note_unleased(now_ms, has_unleased);
+                self.confirm(now_ms);
+                // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
+                // by a quorum. If it was partitioned together with the learner, a successor may
+                // have been counting session timeouts since then.
+                let confirmed_ms = self.confirmed_ms(now_ms, from)?;
+                let age_ms = if mutant!(GrantWithoutQuorum) {
+                    0
+                } else {
+                    now_ms.saturating_sub(confirmed_ms)
+                };
+                let has_unleased =
+                    self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
+                Meaning::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }
+            }
+            (Meaning::Grant { sent_ms, echo_ms, age_ms, has_unleased }, Part::Holding(holding))
+                if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms =>
+            {
+                (holding.echo_ms, holding.heard_ms) =
+                    (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
+                if is_direct {
+                    self.round_trip_ms = now_ms - echo_ms;
+                }
+                self.note_unleased(now_ms, has_unleased);
+                self.renew(now_ms, echo_ms.saturating_sub(age_ms));
+                return None;
+            }
+            (Meaning::Reported { since_ms, through_ms }, Part::Granting(grants))
+                if grants.epoch == epoch =>
+            {
+                grants.reported(from, since_ms, through_ms);
+                return None;
+            }
+            (Meaning::Probe, _) => Meaning::Reached { is_adrift: self.is_adrift },
+            (Meaning::Reached { is_adrift }, _) => {
+                self.reach(now_ms, from, is_adrift);
+                return None;
+            }
+            (Meaning::Renew { .. } | Meaning::Grant { .. } | Meaning::Reported { .. }, _) => {
+                return None;
+            }
+        };
+        Some(Beat { from: self.me, to: from, epoch, meaning: answer })
+    }
+
+    fn to_leader(&self, meaning: impl FnOnce(&Holding) -> Meaning) -> Option<Beat> {
+        let Part::Holding(holding) = &self.part else { return None };
+        Some(Beat {
+            from: self.me,
+            to: holding.leader,
+            epoch: holding.epoch,
+            meaning: meaning(holding),
+        })
+    }
+
+    /// Returns the renewal request to send, if this server holds a lease.
+    pub fn renewal(&self, now_ms: u64) -> Option<Beat> {
+        let (round_trip_ms, has_unleased) = (self.round_trip_ms, self.has_unleased);
+        self.to_leader(|holding| Meaning::Renew {
+            since_ms: holding.since_ms,
+            sent_ms: now_ms,
+            echo_ms: holding.echo_ms,
+            round_trip_ms,
+            via: holding.via,
+            has_unleased,
+        })
+    }
+
+    /// Returns the `Reported` message to send after a session report.
+    pub fn end_of_report(&self) -> Option<Beat> {
+        self.to_leader(|holding| Meaning::Reported {
+            since_ms: holding.since_ms,
+            through_ms: holding.echo_ms,
+        })
+    }
+
+    /// When the last heartbeat has arrived from a learner of this leader, or from the leader of
+    /// this learner.
+    pub fn heard_ms(&self, sid: Sid) -> u64 {
+        match &self.part {
+            Part::None => 0,
+            Part::Granting(grants) => grants.granted_ms(sid),
+            Part::Holding(holding) => holding.heard_ms,
+        }
+    }
+
+    pub fn round_trip_ms(&self) -> u64 {
+        self.round_trip_ms
+    }
+}
+
+/// Tracks which voters are reachable while there is no leader.
+impl State {
+    /// Records whether this member hears no leader, and until when the voters are to be probed.
+    pub fn set_adrift(&mut self, is_adrift: bool, probes_until_ms: u64) {
+        (self.is_adrift, self.probes_until_ms) = (is_adrift, probes_until_ms);
+    }
+
+    /// Records that a voter was heard, and whether it has no leader.
+    pub fn reach(&mut self, now_ms: u64, sid: Sid, is_adrift: bool) {
+        if self.quorums.iter().any(|quorum| quorum.is_voter(sid)) {
+            self.reached_ms.insert(sid, now_ms);
+            if is_adrift {
+                self.adrift_ms.insert(sid, now_ms);
+            }
+        }
+    }
+
+    /// Returns whether every quorum has a voter that refuses connections.
+    pub fn is_quorum_refused(&self, now_ms: u64) -> bool {
+        let may_answer = |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSED_MS);
+        !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
+    }
+
+    /// Returns when a quorum was last reachable. With `only_adrift`, only voters without a leader
+    /// count.
+    pub fn quorum_reached_ms(&self, now_ms: u64, only_adrift: bool) -> u64 {
+        let heard_ms = if only_adrift { &self.adrift_ms } else { &self.reached_ms };
+        self.latest_quorum_ms(|sid| {
+            if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) }
+        })
+    }
+}

@@ -1,0 +1,294 @@
+//! The observer master (`observerMasterPort`): a follower that synchronises observers, forwards
+//! commits to them, and relays their requests to the leader. Observers treat it as their leader,
+//! but it makes no decisions.
+
+use crate::learner::{CatchUpTarget, Learners, Stage};
+use crate::lease::message::{Beat, Meaning};
+use crate::output::{ClientEvent, Output};
+use crate::packet::{self, Heartbeat, Packet, PacketKind, RequestData};
+use crate::peer::{LearnerView, LinkId};
+use crate::quorum::Sid;
+use crate::shared::{Shared, epoch_zxid};
+use bytes::Bytes;
+use log::info;
+use oxkeeper_proto::{OpCode, SessionId, Zxid, mutant};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The sender of a request that awaits the leader's reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// This server, for a client of its own.
+    Own,
+    /// An observer.
+    Observer(LinkId),
+}
+
+/// A REVALIDATE that the leader has not answered yet.
+struct Revalidation {
+    session: SessionId,
+    timeout_ms: i32,
+    origin: Origin,
+}
+
+/// Returns the lease settings that an observer master sends to its observers.
+fn terms(is_leased: bool, is_stalled: bool) -> Heartbeat {
+    Heartbeat {
+        grants_leases: is_leased,
+        asks_for_sessions: true,
+        is_stalled,
+        ..Heartbeat::default()
+    }
+}
+
+/// The observers of an observer master, and what they wait for.
+pub(crate) struct Feeding {
+    epoch: i64,
+    /// The link to the leader.
+    leader: LinkId,
+    observers: Learners,
+    /// When the next PINGs are due, milliseconds.
+    ping_ms: u64,
+    /// The origins of pending syncs, oldest first. Bounded, like `revalidations`, by the credit of
+    /// the ensemble's connections.
+    syncs: VecDeque<Origin>,
+    revalidations: VecDeque<Revalidation>,
+    /// The last `Reported` message of each observer. It is held back until this server's next
+    /// session report, which includes the observer's sessions and must arrive first.
+    ends_of_reports: BTreeMap<Sid, Beat>,
+}
+
+impl Feeding {
+    /// Begins to feed observers; `leader` is the link to the leader of `epoch`.
+    pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
+        let ping_ms = now_ms + shared.options.tick_ms / 2;
+        let (syncs, revalidations) = (VecDeque::new(), VecDeque::new());
+        Self {
+            epoch,
+            leader,
+            observers: Learners::default(),
+            ping_ms,
+            syncs,
+            revalidations,
+            ends_of_reports: BTreeMap::new(),
+        }
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.observers.links()
+    }
+
+    pub fn views(&self) -> impl Iterator<Item = LearnerView> {
+        self.observers.views(Stage::CatchingUp)
+    }
+
+    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+        self.ping_ms.min(self.observers.next_timer_ms(shared).unwrap_or(u64::MAX))
+    }
+
+    pub fn link_up(&mut self, now_ms: u64, link: LinkId) {
+        self.observers.connect(now_ms, link);
+    }
+
+    pub fn link_down(&mut self, link: LinkId) {
+        self.observers.disconnect(link);
+    }
+
+    pub fn progress(&mut self, now_ms: u64, link: LinkId) {
+        if let Some(at) = self.observers.find(link) {
+            self.observers[at].heard(now_ms);
+        }
+    }
+
+    /// Returns whether an observer serves clients without a lease.
+    pub fn has_unleased(&self) -> bool {
+        self.observers.has_unleased()
+    }
+
+    pub fn take_ends_of_reports(&mut self) -> BTreeMap<Sid, Beat> {
+        std::mem::take(&mut self.ends_of_reports)
+    }
+
+    /// `is_leased`: the leader grants leases. Observers ask it for them themselves.
+    pub fn tick(&mut self, now_ms: u64, shared: &mut Shared, is_leased: bool) {
+        self.observers.close_silent(now_ms, shared);
+        if now_ms < self.ping_ms {
+            return;
+        }
+        self.ping_ms = now_ms + shared.options.tick_ms / 2;
+        for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
+            let data = observer.takes_leases.then(|| terms(is_leased, shared.is_stalled).encode());
+            shared.send(
+                observer.link,
+                Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },
+            );
+        }
+    }
+
+    // --- What observers send ---
+
+    pub fn packet(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        link: LinkId,
+        packet: Packet,
+        is_leased: bool,
+    ) {
+        let Some(at) = self.observers.find(link) else { return };
+        self.observers[at].heard(now_ms);
+        match (self.observers[at].stage, packet.kind) {
+            (Stage::Connected, PacketKind::OBSERVERINFO) => {
+                if self.observers.register(now_ms, shared, at, &packet) {
+                    // Not as an established leader: another master may have sent the observer more
+                    // than this one has.
+                    self.observers.inform(now_ms, shared, at, self.epoch, false);
+                }
+            }
+            (Stage::Informed, PacketKind::ACKEPOCH) => {
+                self.observers[at].last = packet.zxid;
+                self.catch_up(now_ms, shared, at);
+            }
+            (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+                let terms = terms(is_leased, shared.is_stalled);
+                self.observers.up_to_date(shared, at, terms);
+            }
+            // The second acknowledgement of NEWLEADER.
+            (Stage::Serving, PacketKind::ACK) if packet.zxid.counter() == 0 => {}
+            (Stage::Serving, PacketKind::PING) => {
+                let sessions = packet::decode_touched(packet.data.as_ref());
+                if !sessions.is_empty() {
+                    shared.outputs.push_back(Output::Client(ClientEvent::Touched {
+                        from: self.observers[at].sid,
+                        sessions,
+                    }));
+                }
+            }
+            (Stage::Serving, PacketKind::BEAT) => {
+                match Beat::of_packet(&packet).filter(|_| is_leased) {
+                    Some(beat @ Beat { meaning: Meaning::Reported { .. }, .. }) => {
+                        self.ends_of_reports.insert(self.observers[at].sid, beat);
+                    }
+                    Some(_) => shared.send(self.leader, packet),
+                    None => {}
+                }
+            }
+            (Stage::Serving, PacketKind::REQUEST) => {
+                match RequestData::decode(packet.data.as_ref()) {
+                    Some(request) => {
+                        if request.op == OpCode::SYNC {
+                            self.syncs.push_back(Origin::Observer(link));
+                        }
+                        shared.send(self.leader, packet);
+                    }
+                    None => self.observers.close(shared, at, "malformed REQUEST"),
+                }
+            }
+            (Stage::Serving, PacketKind::REVALIDATE) => {
+                match packet::decode_revalidate(packet.data.as_ref()) {
+                    Some((session, timeout_ms)) => {
+                        self.revalidations.push_back(Revalidation {
+                            session,
+                            timeout_ms,
+                            origin: Origin::Observer(link),
+                        });
+                        shared.send(self.leader, packet);
+                    }
+                    None => self.observers.close(shared, at, "malformed REVALIDATE"),
+                }
+            }
+            (_, kind) => self.observers.close(
+                shared,
+                at,
+                &format!("unexpected packet {kind} {}", packet.zxid),
+            ),
+        }
+    }
+
+    fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, at: usize) {
+        // `only-committed-is-served`: the end of a follower's log may never be committed.
+        let history = &shared.history;
+        let through =
+            if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
+        let target = CatchUpTarget { epoch: self.epoch, through, config: shared.config.to_text() };
+        if let Some(observer) = self.observers.catch_up(now_ms, shared, at, target) {
+            info!("Forwarding commits to observer {} after zxid {through}", observer.sid.0);
+        }
+    }
+
+    // --- What the leader sends ---
+
+    /// Forwards the transaction that was committed last; `designated` is the leader that a
+    /// reconfiguration names.
+    pub fn committed(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
+        if self.observers.is_empty() {
+            return;
+        }
+        let Some(Output::Commit { payload, .. }) = shared.outputs.back() else {
+            unreachable!("the last output is the commit")
+        };
+        let packet = match designated {
+            None => Packet::with_data(PacketKind::INFORM, zxid, payload.clone()),
+            Some(leader) => {
+                let data = Bytes::from([&leader.0.to_be_bytes()[..], payload].concat());
+                Packet::with_data(PacketKind::INFORMANDACTIVATE, zxid, data)
+            }
+        };
+        for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
+            shared.send(observer.link, packet.clone());
+        }
+    }
+
+    /// Passes a grant on to an observer.
+    pub fn pass_on(&self, shared: &mut Shared, to: Sid, packet: Packet) {
+        if let Some(observer) = self
+            .observers
+            .iter()
+            .find(|observer| observer.sid == to && observer.stage == Stage::Serving)
+        {
+            shared.send(observer.link, packet);
+        }
+    }
+
+    /// Records that a client of this server has asked for a sync.
+    pub fn own_sync(&mut self) {
+        self.syncs.push_back(Origin::Own);
+    }
+
+    /// Records that this server has asked whether a session is valid.
+    pub fn own_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+        self.revalidations.push_back(Revalidation { session, timeout_ms, origin: Origin::Own });
+    }
+
+    /// Passes the leader's SYNC on to the origin of the oldest pending one.
+    pub fn synced(&mut self, shared: &mut Shared) {
+        match self.syncs.pop_front().unwrap_or(Origin::Own) {
+            Origin::Own => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
+            Origin::Observer(link) if self.observers.find(link).is_some() => {
+                shared.send_plain(link, PacketKind::SYNC, Zxid::ZERO)
+            }
+            Origin::Observer(_) => {}
+        }
+    }
+
+    /// Passes the leader's answer on a session to the origin of the question.
+    pub fn revalidated(&mut self, shared: &mut Shared, session: SessionId, is_valid: bool) {
+        let at = self.revalidations.iter().position(|asked| asked.session == session);
+        let asked = at.and_then(|at| self.revalidations.remove(at));
+        let Some(Revalidation { timeout_ms, origin: Origin::Observer(link), .. }) = asked else {
+            return shared
+                .outputs
+                .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));
+        };
+        if is_valid {
+            shared.outputs.push_back(Output::Client(ClientEvent::Touched {
+                from: shared.me(),
+                sessions: vec![(session, timeout_ms)],
+            }));
+            shared.outputs.push_back(Output::Client(ClientEvent::Moved { session }));
+        }
+        if self.observers.find(link).is_some() {
+            let data = packet::encode_revalidated(session, is_valid);
+            shared.send(link, Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides whether a server without a leader keeps its client connections.
+//!
+//! It keeps them while it has a *prospect* of a leader: it can reach a quorum that could elect one,
+//! or is already joining one. After a second without a prospect it refuses new clients. What
+//! happens to connected clients depends on the fault:
+//!
+//! - If other servers reset or refuse connections, it disconnects the clients so that they fail
+//!   over (`waiting-can-pay`).
+//! - If packets are merely dropped, the outage may be short. The server is *isolated*, and keeps
+//!   each client as long as that client still has time to fail over (`silence-keeps-clients`).
+
+use crate::lease::timeout::HEARTBEAT_MS;
+use crate::lease::{self, Outage};
+use crate::peer::{ElectionCause, Peer, State};
+use log::info;
+use oxkeeper_proto::mutant;
+
+/// How long clients wait at a member without a prospect, milliseconds.
+pub const WITHOUT_PROSPECT_MS: u64 = 1000;
+
+/// Times are milliseconds.
+#[derive(Default)]
+pub(in crate::peer) struct Prospects {
+    /// When this server last had a leader, or the prospect of one.
+    prospect_ms: u64,
+    /// When the fault last looked like a silent outage.
+    silent_ms: u64,
+    /// The last role that served clients has ended during a silent outage.
+    has_ended_silently: bool,
+    outage: Outage,
+    /// `oxkeeper.keepClientsMs`, unless `syncLimit` applies.
+    limit_ms: Option<u64>,
+}
+
+impl Peer {
+    /// Limits how long an isolated server keeps its clients. With 0 the limit is `syncLimit`, for
+    /// which ZooKeeper also keeps them.
+    pub fn limit_isolation(&mut self, limit_ms: u64) {
+        self.prospects.limit_ms = Some(limit_ms).filter(|limit_ms| *limit_ms > 0);
+    }
+
+    /// Returns for how long this process has run without a reason to keep its clients.
+    /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_watch_ms`] for that.
+    pub fn without_prospect_ms(&self, now_ms: u64) -> u64 {
+        let Prospects { prospect_ms, silent_ms, .. } = self.prospects;
+        self.shared.awake.silence_ms(prospect_ms.max(silent_ms), now_ms)
+    }
+
+    /// Returns whether this server has lost its role in a silent outage that may still end in time
+    /// for its clients.
+    pub fn is_in_silent_outage(&self, now_ms: u64) -> bool {
+        self.leaderless.is_some()
+            && self.prospects.has_ended_silently
+            && now_ms < self.shared.confirmed_ms + self.isolation_limit_ms()
+            && !self.shared.vitals.lock().is_quorum_refused(now_ms)
+    }
+
+    /// Whether this server refuses new clients, since it hears neither a leader nor a quorum.
+    pub fn is_isolated(&self) -> bool {
+        self.prospects.outage == Outage::Isolated
+    }
+
+    fn isolation_limit_ms(&self) -> u64 {
+        if mutant!(SilenceDisconnects) {
+            return 0;
+        }
+        self.prospects.limit_ms.unwrap_or(self.sync_limit_ms())
+    }
+
+    /// Records that a role which serves clients is about to end.
+    pub(in crate::peer) fn note_role_end(&mut self, now_ms: u64) {
+        // When the network is back, the first thing that an isolated server gets may be a reset
+        // from those that gave up on it. So the age of the lease decides, not how the role ends. A
+        // healthy lease is up to two round trips old.
+        let round_trip_ms = self.shared.vitals.lock().round_trip_ms();
+        let stale_ms = self.shared.silence_timeout_ms() + round_trip_ms;
+        let age_ms = (now_ms + HEARTBEAT_MS).saturating_sub(self.lease_base_ms());
+        self.prospects.has_ended_silently = self.was_leased() && age_ms >= stale_ms;
+        self.prospects.prospect_ms = now_ms;
+    }
+
+    /// When the next tick is due while clients wait for a leader, milliseconds.
+    pub fn next_watch_ms(&self) -> u64 {
+        self.shared.awake.next_tick_ms()
+    }
+
+    /// Whether a lease bounds how long the clients of the last role are kept.
+    pub fn was_leased(&self) -> bool {
+        matches!(self.served, Some((_, true)))
+    }
+
+    /// Returns when a new leader starts counting a session's timeout, such that no server can still
+    /// be serving the client when it expires.
+    ///
+    /// An observer without a lease waits syncLimit for a silent leader and keeps its clients
+    /// meanwhile. That is safe with ZooKeeper voters, which wait equally long before an election.
+    /// Oxkeeper elects sooner, so the new leader adds the difference.
+    pub fn first_count_ms(&self, now_ms: u64, timeout_ms: u64) -> u64 {
+        if self.election.is_none() || !self.shared.takes_leases() {
+            return now_ms;
+        }
+        let unleased_ms = self
+            .shared
+            .vitals
+            .lock()
+            .unleased_ms()
+            .filter(|_| self.shared.counts.last_cause == ElectionCause::Silence);
+        let noticed_ms = unleased_ms
+            .map_or(0, |at_ms| at_ms + self.shared.ticks_ms(self.shared.options.sync_limit));
+        noticed_ms.max(now_ms + lease::expiry_ms(timeout_ms) - timeout_ms)
+    }
+
+    /// Re-evaluates whether a leader can be expected. Call on every tick and role change.
+    pub(in crate::peer) fn watch_prospects(&mut self, now_ms: u64) {
+        if self.election.is_none() {
+            return;
+        }
+        let is_joining = match &self.state {
+            _ if self.is_serving() => false,
+            State::Leading(leading) => leading.has_quorum(),
+            // A leader that grants no leases keeps counting session timeouts while this server
+            // reconnects to it, however long that takes.
+            State::Following(following) => {
+                following.is_admitted() && self.served != Some((following.epoch(), false))
+            }
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
+        };
+        let is_out_of_touch = self.is_out_of_touch(now_ms);
+        let is_adrift = is_out_of_touch || self.leaderless.is_some();
+        // A server that is still in its role may be heard again at any moment, so any quorum in
+        // reach is a prospect for it.
+        let prospect_ms = match is_adrift && !is_joining {
+            true => self.shared.vitals.lock().quorum_reached_ms(now_ms, !is_out_of_touch),
+            false => now_ms,
+        };
+        self.prospects.prospect_ms = self.prospects.prospect_ms.max(prospect_ms);
+        let unanswered_ms = self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms);
+        if is_out_of_touch {
+            self.note_unanswered(now_ms, unanswered_ms);
+        }
+        let has_prospect = unanswered_ms < WITHOUT_PROSPECT_MS;
+        let is_silent = is_out_of_touch || self.is_in_silent_outage(now_ms);
+        if is_silent {
+            self.prospects.silent_ms = now_ms;
+        }
+        let shared_ms = || self.shared.vitals.lock().quorum_reached_ms(now_ms, true);
+        let outage = match is_silent {
+            true if !has_prospect => Outage::Isolated,
+            true if now_ms < shared_ms() + 3 * HEARTBEAT_MS => Outage::Shared,
+            _ => Outage::Unknown,
+        };
+        self.set_outage(now_ms, outage);
+        // A ZooKeeper voter logs every probe, so probe only if all voters used leases, and only for
+        // a limited time.
+        let is_recent = self.was_leased()
+            && self
+                .leaderless
+                .is_some_and(|(since_ms, _)| now_ms < since_ms + self.sync_limit_ms());
+        let is_searching = !is_joining && (is_silent || (has_prospect && is_recent));
+        let probes_until_ms = if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 };
+        self.shared.vitals.lock().set_adrift(is_adrift, probes_until_ms);
+        self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
+    }
+
+    fn set_outage(&mut self, now_ms: u64, outage: Outage) {
+        let is_isolated = outage == Outage::Isolated;
+        if std::mem::replace(&mut self.prospects.outage, outage) != outage {
+            self.shared.vitals.lock().set_outage(outage);
+            if is_isolated {
+                info!(
+                    "Neither a leader nor a quorum is reachable; refusing new clients, and \
+                     keeping connected ones while they can still fail over"
+                );
+            }
+        }
+        let limit_ms = self.isolation_limit_ms();
+        if is_isolated
+            && now_ms.saturating_sub(self.lease_base_ms()) >= limit_ms
+            && self.shared.vitals.lock().revoke(now_ms)
+        {
+            info!("No contact with a quorum for {limit_ms} ms; closing all client connections");
+        }
+    }
+}

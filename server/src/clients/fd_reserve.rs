@@ -1,0 +1,118 @@
+//! Reserves file descriptors for the server's own files and quorum connections, so that clients
+//! cannot exhaust them.
+//!
+//! Once clients have used their share, new client connections are closed so that they fail over to
+//! another server. Four-letter commands still work on the plaintext port, because health probes
+//! depend on them. To tell the two apart, a few connections wait here for their first bytes.
+
+use log::warn;
+use oxkeeper_monitor::four_letter::{Command, may_be_long};
+use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_net::{DescriptorSupply, Listener, Stream, end_input, peek};
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+
+/// Connections that wait for their first bytes. A new one replaces the oldest.
+const MAX_WAITING: usize = 16;
+const MAX_WAIT_MS: u64 = 1000;
+/// Interval for peeking at the waiting connections, which are not registered with a poll.
+const POLL_INTERVAL_MS: u64 = 10;
+
+/// The result of one accept attempt.
+pub enum Arrival {
+    Connection(Stream, SocketAddr),
+    /// A connection was closed for lack of descriptors.
+    Refused,
+    Nothing,
+}
+
+/// Accepts the connections of one client port.
+#[derive(Default)]
+pub struct Reserve {
+    waiting: VecDeque<Unknown>,
+}
+
+struct Unknown {
+    stream: Stream,
+    peer: SocketAddr,
+    supply: DescriptorSupply,
+    until_ms: u64,
+}
+
+impl Reserve {
+    /// Returns the next connection that may be served. `takes_words` is false on the secure port,
+    /// where a four-letter command cannot be recognised before the handshake.
+    ///
+    /// # Errors
+    /// See [`Listener::accept`].
+    pub fn accept(
+        &mut self,
+        listener: &Listener,
+        takes_words: bool,
+        now_ms: u64,
+    ) -> io::Result<Arrival> {
+        loop {
+            if let Some(decided) = self.decide(now_ms) {
+                return Ok(decided);
+            }
+            let Some((stream, peer)) = listener.accept()? else { return Ok(Arrival::Nothing) };
+            let supply = DescriptorSupply::at(&stream);
+            if supply.admits_client() {
+                return Ok(Arrival::Connection(stream, peer));
+            }
+            let new = Unknown { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
+            if !takes_words || supply.is_exhausted() {
+                return Ok(new.refuse());
+            }
+            self.waiting.push_back(new);
+            if self.waiting.len() > supply.most_strangers(MAX_WAITING)
+                && let Some(oldest) = self.waiting.pop_front()
+            {
+                return Ok(oldest.refuse());
+            }
+        }
+    }
+
+    /// Returns when [`Self::accept`] has to be called again, even without a new connection.
+    pub fn next_look_ms(&self, now_ms: u64) -> Option<u64> {
+        (!self.waiting.is_empty()).then_some(now_ms + POLL_INTERVAL_MS)
+    }
+
+    /// Removes the first waiting connection that has sent four bytes, closed or timed out.
+    fn decide(&mut self, now_ms: u64) -> Option<Arrival> {
+        let (at, word) = self.waiting.iter().enumerate().find_map(|(at, unknown)| {
+            let mut first = [0; 4];
+            match peek(&unknown.stream, &mut first) {
+                Some(4) => Some((at, Command::parse(&first))),
+                Some(_) if now_ms < unknown.until_ms => None,
+                _ => Some((at, None)),
+            }
+        })?;
+        let known = self.waiting.remove(at)?;
+        if word.is_none_or(|word| may_be_long(word) && !known.supply.admits_long_word()) {
+            return Some(known.refuse());
+        }
+        // A reactor waits for the peer to close after an answer. A collector that never does would
+        // hold a descriptor of the reserve.
+        end_input(&known.stream);
+        Some(Arrival::Connection(known.stream, known.peer))
+    }
+}
+
+impl Unknown {
+    fn refuse(self) -> Arrival {
+        static REFUSED: Seldom = Seldom::new();
+        if let Some(more) = REFUSED.allow() {
+            warn!(
+                "Too many open files: closing the connection from /{} because {}. Find the host \
+                 with the most connections (`cons`, /api/clients) and set maxClientCnxns, or \
+                 raise the limit (LimitNOFILE, ulimit -n){more}",
+                self.peer.ip(),
+                self.supply
+            );
+        }
+        self.stream.abort();
+        Arrival::Refused
+    }
+}

@@ -1,0 +1,92 @@
+//! The main loop of a client I/O thread: poll, lock the reactor, run one iteration. The reactor is
+//! behind a mutex so that other threads can send replies for it while it sleeps, and so that a
+//! reload can freeze it.
+
+use super::{EVENTS_PER_TURN, Reactor};
+use crate::clients::tasks::ReactorTask;
+use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
+use crate::dispatch::reactor_handle::{ReactorHandle, RunningReactor};
+use crate::system::clock::FrequentClock;
+use crate::system::lock_profile::{Lock, Stopwatch};
+use crate::system::locks::unpoisoned;
+use oxkeeper_net::Queue;
+use oxkeeper_net::mio::{Events, Poll};
+use oxkeeper_replica::request::Now;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// A reactor that other threads can reach through its [`ReactorHandle`]. Aligned so that it shares
+/// no cache line with another one.
+#[repr(align(128))]
+pub struct SharedReactor {
+    /// Locked in each turn; other threads only try to lock it, except for a reload.
+    reactor: Mutex<Reactor>,
+    tasks: Arc<Queue<ReactorTask>>,
+    dispatcher: Arc<Dispatcher>,
+    index: usize,
+}
+
+impl SharedReactor {
+    pub fn new(reactor: Reactor) -> Arc<Self> {
+        let shared = Arc::new(Self {
+            tasks: reactor.queues[reactor.index].clone(),
+            dispatcher: reactor.dispatcher.clone(),
+            index: reactor.index,
+            reactor: Mutex::new(reactor),
+        });
+        shared.dispatcher.reactors[shared.index].connect(Arc::<Self>::downgrade(&shared));
+        shared
+    }
+
+    /// Blocks the reactor's thread. The mutex is unfair, so this can take many turns under load.
+    pub fn lock(&self) -> MutexGuard<'_, Reactor> {
+        unpoisoned(self.reactor.lock())
+    }
+
+    /// Polls the reactor's connections and takes its turns, until the server stops.
+    pub fn drive(&self, mut poll: Poll) {
+        let dispatcher = &*self.dispatcher;
+        let (handle, services) = (&dispatcher.reactors[self.index], &dispatcher.services);
+        let mut clock = FrequentClock::default();
+        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        // Other threads wake the poll only while the reactor is marked asleep. Otherwise it must
+        // check its task queue and inbox itself.
+        let (mut is_asleep, mut timeout) = (false, None);
+        while !services.is_stopping() {
+            match poll.poll(&mut events, if is_asleep { timeout } else { Some(Duration::ZERO) }) {
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => {
+                    panic!("epoll: {error}")
+                }
+                _ => {}
+            }
+            let now = clock.now();
+            handle.note_turn(Some(now.mono_ms));
+            handle.wakeup.awake();
+            {
+                let mut reactor = unpoisoned(self.reactor.lock());
+                let mut front = unpoisoned(handle.front.lock());
+                let _stopwatch = Stopwatch::start(Lock::Turn);
+                reactor.turn(now, &mut front, &events, !is_asleep, TreeOfTurn::new(dispatcher));
+                timeout = reactor.timeout(now.mono_ms);
+            }
+            let has_work =
+                || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
+            is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
+            let is_full = events.iter().count() == EVENTS_PER_TURN;
+            dispatcher.hearing.reactor_has_heard(self.index, now.mono_ms, is_full);
+            handle.note_turn(None);
+        }
+    }
+}
+
+impl RunningReactor for SharedReactor {
+    fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool {
+        self.reactor.try_lock().is_ok_and(|mut reactor| reactor.stand_in(now, handle, max_replies))
+    }
+
+    fn move_port(&self, address: SocketAddr) -> bool {
+        self.tasks.push(ReactorTask::Move(address)).is_ok()
+    }
+}

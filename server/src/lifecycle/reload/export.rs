@@ -1,0 +1,432 @@
+//! The first half of a reload, in the old binary. It verifies the data files and the new binary,
+//! checks that all sessions can survive the estimated pause, transfers leadership if necessary,
+//! quiesces the clients and calls `execve`. If any step fails, the server resumes unchanged.
+
+mod transfer;
+
+use super::origin::Program;
+use super::{Load, Orders, Refusal, Reloader, Speed, check, ensemble};
+use crate::clients::reactor::{Reactor, SharedReactor};
+use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
+use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
+use crate::disk::locks::LockingDisk;
+use crate::disk::transaction_writer::PausedWriter;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::leadership_transfer::{self, Wish};
+use crate::operator::client_admin::OnCall;
+use crate::operator::ports::{CLIENTS, SECURE_CLIENTS};
+use crate::sasl::LoginBook;
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::admin::http::pause::Pause;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::Front;
+use oxkeeper_replica::reload::{Busy, Tolerance};
+use oxkeeper_replica::request::ConnId;
+use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fs;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_millis(1);
+/// Attempts before a busy server refuses. Concurrent reloads of several servers interfere with each
+/// other, and the alternative is a restart.
+const ROUNDS: usize = 3;
+/// Limit for a thread that should answer at once.
+const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
+const ENSEMBLE_TIMEOUT: Duration = Duration::from_secs(3);
+const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout for SASL exchanges and four-letter commands. Only new connections wait meanwhile.
+const SASL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for HTTP requests and busy TLS clients, which may never become idle.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long all clients wait for connections that would otherwise be closed.
+const GRACE_PERIOD: Duration = Duration::from_millis(100);
+/// Minimum and maximum wait for outstanding requests. Within this range, the wait is whatever the
+/// session timeouts allow beyond the estimated pause.
+const QUIESCING_MS: (u64, u64) = (200, 3000);
+
+/// The parts of the running server that a reload needs.
+pub struct Running {
+    pub dispatcher: Arc<Dispatcher>,
+    pub tasks: Tasks,
+    /// Weak, since other threads end when the reactors are dropped.
+    pub reactors: Vec<Weak<SharedReactor>>,
+    pub on_call: Arc<OnCall>,
+    pub http_ports: Vec<(&'static str, Arc<TcpListener>)>,
+    pub locks: Arc<LockingDisk>,
+    pub book: Arc<LoginBook>,
+    pub speed: Speed,
+    pub files: SharedFileGuard,
+}
+
+/// Performs the reload. Returns only if it is refused, in which case the server keeps running.
+pub fn hand_over(
+    reloader: &Reloader,
+    server: &Running,
+    orders: &mut Orders,
+    callers: &[UnixStream],
+) -> Result<Infallible, Refusal> {
+    let config = &server.dispatcher.services.config;
+    let (mut before, begun_ms) = (Before::default(), clock::now_ms());
+    before.note(&server.dispatcher);
+    // This comes first, because other refusals advise a restart.
+    let files = unpoisoned(server.files.lock());
+    files.ensure(Depth::Full).map_err(unusable_files)?;
+    let program = reloader.origin.program()?;
+    info!("Reload: checking {}", program.path.display());
+    let content = read_configuration(config)?;
+    let reactors: Vec<_> = server.reactors.iter().filter_map(Weak::upgrade).collect();
+    let ports = server.ports(&reactors[0].lock());
+    let held: Vec<_> = ports.into_iter().map(|(option, _, address)| (option, address)).collect();
+    let members = server.dispatcher.core().peer().config().clone();
+    let question = check::question(config, &members, content.as_deref(), &held);
+    check::ask(&program, &question, orders)?;
+    let exec = Exec {
+        reloader,
+        server,
+        reactors,
+        program,
+        content,
+        question,
+        callers,
+        files: &files,
+        begun_ms,
+    };
+    for _ in 1..ROUNDS {
+        match exec.round(&mut before, orders) {
+            Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
+            outcome => return outcome,
+        }
+        nap(orders, ENSEMBLE_INTERVAL)?;
+    }
+    exec.round(&mut before, orders)
+}
+
+/// The baseline for the reported result, accumulated from the start of the reload.
+#[derive(Default)]
+struct Before {
+    was_serving: bool,
+    /// The connections with a session. Those that are not preserved count as closed.
+    clients: BTreeSet<ConnId>,
+}
+
+impl Before {
+    fn note(&mut self, dispatcher: &Dispatcher) {
+        self.was_serving |= dispatcher.services.status.get().is_serving();
+        for reactor in &dispatcher.reactors {
+            self.note_clients(&unpoisoned(reactor.front.lock()));
+        }
+    }
+
+    fn note_clients(&mut self, front: &Front) {
+        let clients = front.connections().filter(|it| it.session != SessionId::NONE);
+        self.clients.extend(clients.map(|client| client.id));
+    }
+}
+
+/// Sleeps, unless the server has to stop.
+fn nap(orders: &mut Orders, time: Duration) -> Result<(), Refusal> {
+    orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
+}
+
+/// Polls a condition, and returns whether it became true before the timeout.
+fn wait_until(
+    orders: &mut Orders,
+    (limit, interval): (Duration, Duration),
+    mut is_true: impl FnMut() -> bool,
+) -> Result<bool, Refusal> {
+    let begun = Instant::now();
+    while !is_true() {
+        if begun.elapsed() > limit {
+            return Ok(false);
+        }
+        nap(orders, interval)?;
+    }
+    Ok(true)
+}
+
+/// Reads zoo.cfg once for the check and the new binary, so that both see the same.
+fn read_configuration(config: &ServerConfig) -> Result<Option<Vec<u8>>, Refusal> {
+    let Some(path) = &config.config_file else { return Ok(None) };
+    let shown = path.display();
+    if fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir()) {
+        return Err(Refusal::Restart(format!("cannot reread {shown}: not a regular file")));
+    }
+    let content = fs::read(path);
+    content.map(Some).map_err(|error| Refusal::Broken(format!("cannot read {shown}: {error}")))
+}
+
+impl Running {
+    /// Returns the listening sockets for clients and operators, by option.
+    fn ports(&self, first: &Reactor) -> Vec<(&'static str, RawFd, SocketAddr)> {
+        let http = self.http_ports.iter().map(|(option, listener)| {
+            (*option, listener.local_addr().ok().map(|address| (listener.as_raw_fd(), address)))
+        });
+        let all = [CLIENTS, SECURE_CLIENTS].into_iter().zip(first.listeners()).chain(http);
+        all.filter_map(|(option, port)| port.map(|(number, at)| (option, number, at))).collect()
+    }
+
+    /// Runs a step on all reactors. Returns `None` if one does not respond.
+    pub(super) fn step(&self, step: ReloadStep) -> Option<Unfinished> {
+        let (report, reports) = mpsc::channel();
+        let push = |tasks: &Arc<oxkeeper_net::Queue<_>>| {
+            // The queue is full only while its reactor is far behind.
+            while tasks.push(ReactorTask::Reload(step, report.clone())).is_err() {
+                thread::sleep(INTERVAL);
+            }
+        };
+        self.tasks.iter().for_each(push);
+        self.tasks.iter().try_fold(Unfinished::default(), |all, _| {
+            Some(all.and(reports.recv_timeout(THREAD_TIMEOUT).ok()?))
+        })
+    }
+
+    /// Returns the session that tolerates the shortest pause.
+    fn tolerance(&self) -> Option<Tolerance> {
+        let dispatcher = &self.dispatcher;
+        let of_front = |front: &Front| front.tolerance(&dispatcher.core(), &dispatcher.tree());
+        dispatcher.reactors.iter().filter_map(|it| of_front(&unpoisoned(it.front.lock()))).min()
+    }
+
+    /// Waits for a running election to finish if clients are still connected.
+    fn wait_for_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let services = &self.dispatcher.services;
+        let is_settled = || {
+            services.status.get().is_serving()
+                || services.config.read_only_mode_enabled
+                || self.tolerance().is_none()
+        };
+        wait_until(orders, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
+    }
+
+    /// Refuses a pause that would be too long. Returns how long requests in flight may take.
+    fn weigh_pause(&self, orders: &mut Orders) -> Result<Duration, Refusal> {
+        let dispatcher = &self.dispatcher;
+        // Another member may be in its own reload.
+        let has_spare = wait_until(orders, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
+            !dispatcher.services.status.get().is_serving() || !self.on_call.does_quorum_need_me()
+        })?;
+        let backlog =
+            PausedWriter::wait_for(dispatcher, THREAD_TIMEOUT).ok_or_else(stuck_log)?.backlog;
+        let mut load = Load::of(&dispatcher.tree(), backlog);
+        for reactor in &dispatcher.reactors {
+            load.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
+            load.watches += reactor.shared.watches().watch_count() as u64;
+        }
+        let pause_ms = self.speed.pause_ms(&load, dispatcher.links.is_some());
+        let refuse = |reason: String| {
+            Err(Refusal::Restart(format!(
+                "clients would be paused for about {pause_ms} ms to load {} znodes and replay {} \
+                 transactions. {reason}",
+                load.nodes, backlog.txns
+            )))
+        };
+        let tolerance = self.tolerance();
+        if let Some(Tolerance { pause_ms: most_ms, session, timeout_ms }) = tolerance
+            && pause_ms > most_ms
+        {
+            return refuse(format!(
+                "That is too long for the shortest session timeout: session {session} has a \
+                 timeout of {timeout_ms} ms, which allows a pause of {most_ms} ms"
+            ));
+        }
+        if !has_spare {
+            if pause_ms > WITHOUT_PROSPECT_MS {
+                return refuse(format!(
+                    "The quorum depends on this server, and the others disconnect their clients \
+                     after {WITHOUT_PROSPECT_MS} ms without a quorum. Start the missing servers \
+                     first"
+                ));
+            }
+            warn!("Reload: the quorum depends on this server, so the whole ensemble will pause");
+        }
+        let spare_ms = tolerance.map_or(u64::MAX, |tolerance| tolerance.pause_ms - pause_ms);
+        Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
+    }
+
+    /// Lets a follower take over if this member leads, and waits until it follows that one.
+    fn step_down(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let dispatcher = &self.dispatcher;
+        let status = || dispatcher.services.status.get();
+        // The only voter elects itself again at once.
+        if !status().leads_ensemble() || dispatcher.core().peer().config().voters().count() == 1 {
+            return Ok(());
+        }
+        info!("Reload: transferring leadership");
+        let limits = (ENSEMBLE_TIMEOUT, INTERVAL);
+        // A follower that has just joined can take over only when it has caught up.
+        if !wait_until(orders, limits, || leadership_transfer::ask(dispatcher, Wish::Follow))? {
+            if !status().leads_ensemble() {
+                return Err(Refusal::Busy(Busy::Election.to_string()));
+            }
+            return Err(Refusal::Restart(
+                "this server is the leader, and no follower can take over: the followers run \
+                 ZooKeeper, or the ensemble uses oraclePath. An election would disconnect their \
+                 clients"
+                    .to_owned(),
+            ));
+        }
+        let follows = || {
+            // A transfer fails while all followers are in reloads of their own.
+            if !dispatcher.core().peer().is_handing_over() {
+                leadership_transfer::ask(dispatcher, Wish::Follow);
+            }
+            status().is_serving() && !status().leads_ensemble()
+        };
+        if !wait_until(orders, limits, follows)? {
+            let limit_s = ENSEMBLE_TIMEOUT.as_secs();
+            let reason = format!("the leadership transfer timed out after {limit_s} s");
+            return Err(Refusal::Busy(reason));
+        }
+        Ok(())
+    }
+}
+
+fn unusable_files(error: io::Error) -> Refusal {
+    Refusal::Files(format!("the data files failed verification: {error}"))
+}
+
+fn stuck_log() -> Refusal {
+    Refusal::Restart("cannot flush the transaction log: its disk is full or stalled".to_owned())
+}
+
+/// A guard that pauses client and HTTP traffic until it is dropped.
+struct Rest<'a> {
+    server: &'a Running,
+    http: Pause,
+}
+
+impl Rest<'_> {
+    fn step(&self, step: ReloadStep) -> Result<Unfinished, Refusal> {
+        self.server
+            .step(step)
+            .ok_or_else(|| Refusal::Restart("a client I/O thread is stalled".to_owned()))
+    }
+
+    /// Stops accepting connections, and waits for work that cannot survive the exec.
+    fn settle(&self, before: &mut Before, orders: &mut Orders) -> Result<(), Refusal> {
+        let (services, begun) = (&self.server.dispatcher.services, Instant::now());
+        self.server
+            .http_ports
+            .iter()
+            .for_each(|(_, port)| oxkeeper_net::set_backlog(port, i32::MAX));
+        loop {
+            // This step closes TLS connections.
+            before.note(&self.server.dispatcher);
+            let left = self.step(ReloadStep::Settle)?;
+            let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
+            let limit = match () {
+                () if left.logins || left.words => SASL_TIMEOUT,
+                () if left.tls || has_handshakes || !self.http.is_quiet() => DRAIN_TIMEOUT,
+                () => Duration::ZERO,
+            };
+            if begun.elapsed() >= limit {
+                return Ok(());
+            }
+            nap(orders, INTERVAL)?;
+        }
+    }
+}
+
+impl Drop for Rest<'_> {
+    fn drop(&mut self) {
+        self.server.dispatcher.services.hold_reading(false);
+        self.server.step(ReloadStep::Resume);
+    }
+}
+
+/// A binary and a configuration that have passed the pre-reload check.
+struct Exec<'a> {
+    reloader: &'a Reloader,
+    server: &'a Running,
+    reactors: Vec<Arc<SharedReactor>>,
+    program: Program<'a>,
+    content: Option<Vec<u8>>,
+    question: Value,
+    callers: &'a [UnixStream],
+    files: &'a FileGuard,
+    /// When the reload began, by the monotonic clock.
+    begun_ms: u64,
+}
+
+impl Exec<'_> {
+    /// Makes one reload attempt. If it returns, clients are being served again.
+    fn round(&self, before: &mut Before, orders: &mut Orders) -> Result<Infallible, Refusal> {
+        let server = self.server;
+        self.files.ensure(Depth::Quick).map_err(unusable_files)?;
+        server.wait_for_leader(orders)?;
+        let limit = server.weigh_pause(orders)?;
+        leadership_transfer::set_stopping(&server.dispatcher, true);
+        let refusal = self.pause(limit, before, orders);
+        leadership_transfer::set_stopping(&server.dispatcher, false);
+        refusal
+    }
+
+    /// Takes the steps that clients and other servers can notice.
+    fn pause(
+        &self,
+        limit: Duration,
+        before: &mut Before,
+        orders: &mut Orders,
+    ) -> Result<Infallible, Refusal> {
+        let (server, services) = (self.server, &self.server.dispatcher.services);
+        server.step_down(orders)?;
+        self.check_leader(orders)?;
+        let rest = Rest { server, http: Pause::begin() };
+        rest.settle(before, orders)?;
+        let (paused_ms, begun) = (clock::now_ms(), Instant::now());
+        services.hold_reading(true);
+        let mut was_asked = false;
+        loop {
+            let left = rest.step(ReloadStep::Quiesce)?;
+            // Another member that is being reloaded may have made this one the leader since.
+            if !was_asked && services.status.get().leads_ensemble() {
+                was_asked = true;
+                leadership_transfer::ask(&server.dispatcher, Wish::Follow);
+            }
+            if !(left.requests || left.words || left.tls) || begun.elapsed() >= GRACE_PERIOD {
+                let busy = self.attempt(paused_ms, limit, before, orders)?;
+                if begun.elapsed() >= limit {
+                    return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));
+                }
+            }
+            nap(orders, INTERVAL)?;
+        }
+    }
+
+    /// Has the new binary connect to the leader. That comes after a leadership transfer, because
+    /// only a leader's quorum port is open.
+    fn check_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+        let dispatcher = &self.server.dispatcher;
+        let leader = || {
+            let core = dispatcher.core();
+            let peer = core.peer();
+            let leader =
+                peer.leader().filter(|leader| peer.is_serving() && *leader != peer.me())?;
+            Some(ensemble::describe_leader(peer.config(), leader))
+        };
+        let (Some(probed), begun) = (leader(), Instant::now()) else { return Ok(()) };
+        let mut question = self.question.clone();
+        question["leader"] = probed;
+        let Err(refusal) = check::ask(&self.program, &question, orders) else { return Ok(()) };
+        // The leader may have just stepped down for a reload of its own.
+        nap(orders, ENSEMBLE_INTERVAL)?;
+        let has_rejoined =
+            u128::from(dispatcher.services.uptime_ms()) + 1 < begun.elapsed().as_millis();
+        let has_changed = has_rejoined || leader().is_none();
+        Err(if has_changed { Refusal::Busy(Busy::Election.to_string()) } else { refusal })
+    }
+}

@@ -1,0 +1,152 @@
+//! Revalidates authenticated connections after a reload, and decides which the new configuration no
+//! longer accepts.
+//!
+//! A connection authenticates once and keeps its identities, so a changed password or superuser
+//! would otherwise not affect it. Settings that are evaluated per request, such as `skipACL`, need
+//! no handling here.
+
+use super::handoff;
+use crate::sasl::LoginBook;
+use oxkeeper_auth::{Identity, Schemes};
+use oxkeeper_config::ServerConfig;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::reload::Connection;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Serialises the authentication settings under which these connections were accepted.
+pub fn terms(
+    config: &ServerConfig,
+    schemes: &Schemes,
+    book: &LoginBook,
+    connections: &[Connection],
+) -> Value {
+    let ids = connections.iter().flat_map(|connection| ids_of("sasl", &connection.identities));
+    let mut terms = options(config, schemes);
+    terms["sasl"] = book.describe(&ids.collect());
+    terms
+}
+
+fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
+    let (access, security) = (&config.access, &config.security);
+    json!({
+        "digest": access.digest_auth_enabled.then_some(&access.digest_algorithm),
+        "super_digest": access.super_digest.as_ref().map(|digest| digest.reveal()),
+        "has_sasl_provider": security.providers.sasl,
+        "enforced": security.enforced_schemes,
+        // A fingerprint of the secret: the password for an id that no session has.
+        "session_secret": handoff::to_text(&schemes.session_password(SessionId::NONE)),
+    })
+}
+
+fn ids_of<'a>(scheme: &'a str, identities: &'a [Identity]) -> impl Iterator<Item = &'a str> {
+    identities.iter().filter(move |identity| &*identity.scheme == scheme).map(|it| &*it.id)
+}
+
+/// Compares the authentication settings from before and after the reload.
+pub struct Judge<'a> {
+    schemes: &'a Schemes,
+    before: &'a Value,
+    now: Value,
+    logins: BTreeMap<String, Option<&'static str>>,
+}
+
+impl<'a> Judge<'a> {
+    pub fn new(
+        before: &'a Value,
+        config: &ServerConfig,
+        schemes: &'a Schemes,
+        book: &LoginBook,
+    ) -> Self {
+        Self { schemes, before, now: options(config, schemes), logins: book.judge(&before["sasl"]) }
+    }
+
+    /// Returns the reason to close a session's connection, if any. `is_login_over` means that its
+    /// SASL exchange has finished, successfully or not.
+    pub fn objection(&self, identities: &[Identity], is_login_over: bool) -> Option<&'static str> {
+        let has_changed = |name: &str| self.before[name] != self.now[name];
+        if has_changed("session_secret") {
+            return Some(
+                "oxkeeper.session.secretFile has changed, which invalidates the session password",
+            );
+        }
+        for id in ids_of("digest", identities) {
+            if has_changed("digest") {
+                return Some("digest authentication was disabled, or its algorithm has changed");
+            }
+            if (self.before["super_digest"] == id) != (self.now["super_digest"] == id) {
+                return Some("superDigest has changed for this user");
+            }
+        }
+        let has_login = ids_of("sasl", identities).next().is_some();
+        for id in ids_of("sasl", identities) {
+            let objection =
+                *self.logins.get(id).unwrap_or(&Some("its SASL identity cannot be revalidated"));
+            if objection.is_some() {
+                return objection;
+            }
+        }
+        if has_login && has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false {
+            return Some("the SASL authProvider has been removed");
+        }
+        let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
+        if is_login_over && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
+            return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");
+        }
+        // Under unchanged rules it is a new client, which is about to authenticate.
+        (has_changed("enforced") && !self.schemes.admits(identities))
+            .then_some("it has not authenticated with a scheme that is now required")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sasl::scheme_options_with_book;
+    use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_monitor::metrics::Metrics;
+    use std::sync::Arc;
+
+    fn server(properties: &str) -> (ServerConfig, Schemes, Arc<LoginBook>) {
+        let flags = properties.split_whitespace().map(|it| format!("-Dzookeeper.{it}"));
+        let Ok(Invocation::Serve(request)) = args::parse(flags, |_| None) else { panic!() };
+        let config = oxkeeper_config::load(&request).expect("valid").config;
+        let (options, book) = scheme_options_with_book(&config, &Metrics::new()).expect("valid");
+        (config, Schemes::new(&options).expect("valid"), book)
+    }
+
+    #[test]
+    fn only_those_are_closed_whom_a_change_concerns() {
+        let enforced = "enforce.auth.enabled=true enforce.auth.schemes=digest";
+        let (a, b) = (
+            "DigestAuthenticationProvider.superDigest=a:x",
+            "DigestAuthenticationProvider.superDigest=b:x",
+        );
+        // Whether a client without identity, one with a:x and one with c:x are closed.
+        for (before, after, expected) in [
+            (a, a, [false, false, false]),
+            (a, b, [false, true, false]),
+            (a, "", [false, true, false]),
+            ("", a, [false, true, false]),
+            ("", "DigestAuthenticationProvider.enabled=false", [false, true, true]),
+            ("", "DigestAuthenticationProvider.digestAlg=SHA-256", [false, true, true]),
+            ("", enforced, [true, false, false]),
+            (enforced, enforced, [false, false, false]),
+            ("skipACL=yes", "", [false, false, false]),
+        ] {
+            let (config, schemes, book) = server(before);
+            let terms = terms(&config, &schemes, &book, &[]);
+            let (config, schemes, book) = server(after);
+            let judge = Judge::new(&terms, &config, &schemes, &book);
+            let is_closed = |id: Option<&str>| {
+                let identity = id.map(|id| Identity::new("digest", id));
+                judge.objection(identity.as_slice(), false).is_some()
+            };
+            assert_eq!(
+                [None, Some("a:x"), Some("c:x")].map(is_closed),
+                expected,
+                "{before} {after}"
+            );
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Ensemble-wide client administration: lists clients and lock holders (`who`), disconnects clients
+//! and closes sessions (`endsession`).
+//!
+//! Each server knows only its own connections. The server that receives a request checks the
+//! caller's permissions, queries the others ([`crate::peers::rpc`]) and filters the result,
+//! so credentials are never forwarded.
+//!
+//! | module | content |
+//! |---|---|
+//! | `handlers` | handles queries about local connections |
+//! | `fan_out` | fans a query out to all servers |
+//! | `who` | the holder, waiters and watchers of a lock |
+//! | `clients` | the busiest clients, and the details of one session |
+//! | `end_session` | `disconnect` and `endsession` |
+//! | `cli_requests` | handles requests from `oxkeeper cli` |
+//! | `throttle` | limits the CPU time of these queries |
+
+mod cli_requests;
+mod clients;
+mod end_session;
+mod fan_out;
+mod handlers;
+pub mod throttle;
+mod who;
+
+pub use clients::may_see_clients;
+pub use end_session::{Operator, Order};
+
+use crate::clients::tasks::Tasks;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::views::Views;
+use crate::peers::PeerSockets;
+use crate::peers::rpc::{Members, Missing};
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{Place, ThreadGroup};
+use oxkeeper_admin_api::members::Request;
+use oxkeeper_admin_api::to_line;
+use oxkeeper_proto::SessionId;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use throttle::Gate;
+
+/// Queue capacity for CLI requests, and for queries from other servers.
+const MAX_WAITING: usize = 16;
+
+/// A failed request: an HTTP status, and a message with the cause and remedy.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Refusal(pub u16, pub String);
+
+impl Refusal {
+    fn new(status: u16, text: impl Into<String>) -> Self {
+        Self(status, text.into())
+    }
+}
+
+/// What the AdminServer and the threads of this module share.
+pub struct OnCall {
+    dispatcher: Arc<Dispatcher>,
+    tasks: Tasks,
+    views: Views,
+    /// `None` on a standalone server.
+    members: Option<Members>,
+    /// Throttles requests from local callers.
+    gate: Gate,
+    /// Throttles queries from other servers.
+    answers: Gate,
+    endings: end_session::Endings,
+}
+
+impl OnCall {
+    /// Starts the threads. Call it before the reactors run.
+    ///
+    /// # Errors
+    /// A thread cannot be spawned.
+    pub fn start(
+        threads: &mut ThreadGroup,
+        dispatcher: &Arc<Dispatcher>,
+        tasks: &Tasks,
+        sockets: Option<&PeerSockets>,
+    ) -> Result<Arc<Self>, Failure> {
+        let this = Arc::new(Self {
+            dispatcher: dispatcher.clone(),
+            tasks: tasks.clone(),
+            views: Views::new(dispatcher.clone()),
+            members: sockets.map(PeerSockets::members),
+            gate: Gate::of_processor_time(),
+            answers: Gate::of_processor_time(),
+            endings: end_session::Endings::default(),
+        });
+        let inquiries = this.spawn(threads, "Inquiries", cli_requests::answer)?;
+        for reactor in &dispatcher.reactors {
+            unpoisoned(reactor.front.lock()).take_inquiries(desk(inquiries.clone()));
+        }
+        // Other members are answered by a thread that never waits for them. Otherwise two members
+        // that ask at the same moment would wait for each other.
+        if let Some(members) = &this.members {
+            members.take_questions(desk(this.spawn(
+                threads,
+                "Answers",
+                handlers::answer_member,
+            )?));
+        }
+        if dispatcher.services.config.operator.ends_sessions {
+            let for_thread = this.clone();
+            let thread = threads
+                .spawn(Place::FourLetterWords, "Endings", move || end_session::run(&for_thread))?;
+            this.endings.connect(thread);
+        }
+        Ok(this)
+    }
+
+    /// Starts a thread that handles the items of a queue until it gets `None`.
+    fn spawn<T: Send + 'static>(
+        self: &Arc<Self>,
+        threads: &mut ThreadGroup,
+        name: &str,
+        handle: fn(&Self, T),
+    ) -> Result<SyncSender<Option<T>>, Failure> {
+        let (sender, items) = sync_channel(MAX_WAITING);
+        let (this, for_stop) = (self.clone(), sender.clone());
+        let run = move || {
+            while let Ok(Some(item)) = items.recv() {
+                if !this.is_stopping() {
+                    handle(&this, item);
+                }
+            }
+        };
+        threads.spawn_until(
+            Place::FourLetterWords,
+            name,
+            move || drop(for_stop.send(None)),
+            run,
+        )?;
+        Ok(sender)
+    }
+
+    /// Returns whether the other serving voters would lose their quorum without this server. False
+    /// for a sole voter.
+    pub fn does_quorum_need_me(&self) -> bool {
+        let Some(members) = &self.members else { return false };
+        let (me, quorum) = {
+            let core = self.dispatcher.core();
+            (core.peer().me(), core.peer().config().quorum())
+        };
+        let others: Vec<_> = quorum.voters().iter().copied().filter(|sid| *sid != me).collect();
+        if others.is_empty() || !quorum.is_voter(me) {
+            return false;
+        }
+        // ZooKeeper and Oxkeeper 0.2.0 do not support this query, so they count as serving if
+        // reachable.
+        let answers =
+            members.ask(&others, to_line(&Request::Serving).into(), || self.is_stopping());
+        let outside = [Err(Missing::Unreachable), Ok(b"false".to_vec())];
+        let serves = |sid| {
+            let mut answers = others.iter().zip(&answers);
+            answers.any(|(other, answer)| *other == sid && !outside.contains(answer))
+        };
+        !quorum.is_reached(serves)
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.dispatcher.services.is_stopping()
+    }
+}
+
+fn desk<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> bool + Send> {
+    Box::new(move |item| queue.try_send(Some(item)).is_ok())
+}
+
+fn session_of(text: &str) -> Option<SessionId> {
+    text.parse().ok().filter(|session| *session != SessionId::NONE)
+}
+
+fn parse_session(text: &str) -> Result<SessionId, Refusal> {
+    session_of(text).ok_or_else(|| {
+        let text = shortened(text, 40);
+        Refusal(
+            400,
+            format!("Invalid session id {text:?}: expected a value such as 0x100000a2b3c0001."),
+        )
+    })
+}
+
+/// Truncates client-supplied text.
+pub fn shortened(text: &str, most_characters: usize) -> String {
+    match text.char_indices().nth(most_characters) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}

@@ -1,0 +1,481 @@
+//! Implements the admin commands `disconnect` and `endsession`.
+//!
+//! Closing a session immediately would pass its locks on while their holder is still working. So
+//! all servers first close the connection and ban the session from reconnecting, which looks like a
+//! network failure to the client. Once the client must have noticed ([`Notice`]), one server
+//! resumes the session over a socket pair and sends an ordinary `closeSession`. This also works if
+//! the leader runs ZooKeeper.
+//!
+//! None of this is persisted. If the coordinating server stops, the bans expire and the session
+//! survives. A reload preserves both bans and pending requests.
+
+use super::fan_out::{self, Survey};
+use super::handlers::identity_texts;
+use super::{OnCall, Refusal, parse_session, session_of};
+use crate::operator::loopback::{self, ChangeError};
+use crate::system::clock;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_admin_api::Session;
+use oxkeeper_admin_api::members::{Close, Disconnect, DisconnectResponse};
+use oxkeeper_admin_api::on_call::{self as api, Stopped};
+use oxkeeper_auth::Identity;
+use oxkeeper_proto::SessionId;
+use oxkeeper_replica::front::closer;
+use oxkeeper_store::session_notes::{Fact, Note};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Mutex, OnceLock};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+/// Limit on pending `endsession` requests per server.
+const MAX_ENDINGS: usize = 32;
+/// Interval for renewing the bans.
+const ROUND: Duration = Duration::from_millis(250);
+/// How long a ban lasts without renewal.
+const BAN_MS: u64 = 20_000;
+/// An `endsession` is abandoned after two session timeouts plus this time.
+const GIVE_UP_MS: u64 = 30_000;
+
+type Answer = fan_out::Answer<DisconnectResponse>;
+
+/// The requested action.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    Disconnect,
+    End,
+    /// Ends the session without waiting until its client has noticed.
+    EndNow,
+}
+
+/// The caller of an action.
+pub struct Operator<'a> {
+    pub ids: &'a [Identity],
+    pub address: IpAddr,
+    /// [`SessionId::NONE`] over HTTP.
+    pub session: SessionId,
+}
+
+impl Operator<'_> {
+    fn name(&self) -> String {
+        let address = self.address.to_canonical();
+        match identity_texts(self.ids) {
+            names if names.is_empty() => address.to_string(),
+            names => format!("{} from {address}", names.join(",")),
+        }
+    }
+}
+
+/// Tracks when the client of a banned session must have noticed that it is disconnected.
+#[derive(Clone, Copy)]
+struct Notice {
+    timeout_ms: u64,
+    /// Since when no responding server has had a connection for the session.
+    since_ms: u64,
+    /// Whether the client has tried to resume the session since, and so has noticed.
+    has_returned: bool,
+    /// Whether all members have answered every time since.
+    is_whole: bool,
+}
+
+impl Notice {
+    fn begin(now_ms: u64, timeout_ms: u64) -> Self {
+        Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
+    }
+
+    /// Processes the responses of a round that finished at `now_ms`.
+    fn hear(&mut self, now_ms: u64, answers: &[Answer], is_whole: bool) {
+        let told = || answers.iter().map(|answer| &answer.told);
+        if told().any(|told| told.count != 0) {
+            // An attempt in the same round may have come before this connection was made.
+            let timeouts = told().filter_map(|told| u64::try_from(told.timeout_ms).ok());
+            *self = Self::begin(now_ms, timeouts.fold(self.timeout_ms, u64::max));
+        } else {
+            self.has_returned |= told().any(|told| told.has_returned);
+        }
+        self.is_whole &= is_whole;
+    }
+
+    /// Returns when the session may be closed (see `docs/concepts/guarantees.md`). A client that
+    /// tried to reconnect gets a quarter of its timeout to stop working. One that missed the
+    /// disconnect times out by itself after two thirds. One on a partitioned server is disconnected
+    /// when that server's lease expires.
+    fn end_ms(&self) -> u64 {
+        self.since_ms
+            + match (self.has_returned, self.is_whole) {
+                (true, _) => self.timeout_ms.div_ceil(4),
+                (false, true) => (self.timeout_ms * 2).div_ceil(3),
+                (false, false) => self.timeout_ms,
+            }
+    }
+}
+
+#[derive(Clone)]
+struct Ending {
+    notice: Notice,
+    by: String,
+    give_up_ms: u64,
+}
+
+/// The pending `endsession` requests that this server coordinates.
+#[derive(Default)]
+pub struct Endings {
+    pending: Mutex<BTreeMap<SessionId, Ending>>,
+    thread: OnceLock<Thread>,
+}
+
+impl Endings {
+    pub fn connect(&self, thread: Thread) {
+        let _ = self.thread.set(thread);
+    }
+
+    pub fn contains(&self, session: SessionId) -> bool {
+        unpoisoned(self.pending.lock()).contains_key(&session)
+    }
+}
+
+/// Returns the error for an unknown session.
+pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
+    let doubt = if survey.is_whole() {
+        ""
+    } else {
+        " It may also be a local session on a server that did not respond."
+    };
+    Refusal(
+        404,
+        format!(
+            "Session {session} not found: it was closed, has expired, or never existed.{doubt}"
+        ),
+    )
+}
+
+/// Builds the response, which lists the closed connections.
+fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
+    let closed = answers
+        .iter()
+        .flat_map(|answer| answer.told.closed.iter().map(|client| answer.marked(client.clone())));
+    Stopped {
+        closed: closed.collect(),
+        closed_count: answers.iter().map(|answer| answer.told.count).sum(),
+        missing: survey.missing(),
+        ending: None,
+    }
+}
+
+fn bar_question(session: SessionId) -> Disconnect {
+    Disconnect { session: Some(Session(session)), bar_ms: Some(BAN_MS), ..Disconnect::default() }
+}
+
+impl OnCall {
+    /// Executes an action on a session or, for a disconnect, an address. `admission` is the result
+    /// of the port's own access checks. Every attempt is audited.
+    ///
+    /// # Errors
+    /// The feature is disabled, the caller lacks ADMIN on `/`, or there is no such client.
+    pub fn order(
+        &self,
+        operator: &Operator<'_>,
+        admission: Result<(), Refusal>,
+        order: Order,
+        target: &str,
+    ) -> Result<Stopped, Refusal> {
+        let services = &self.dispatcher.services;
+        let outcome = admission.and_then(|()| self.admit(operator.ids)).and_then(|()| {
+            if !services.config.operator.ends_sessions {
+                let text = "This command is disabled. Set oxkeeper.endSession.enabled=true in \
+                            zoo.cfg to enable it.";
+                return Err(Refusal::new(403, text));
+            }
+            if session_of(target) == Some(operator.session) {
+                return Err(Refusal::new(
+                    400,
+                    "This is your own session: use the close command instead.",
+                ));
+            }
+            match order {
+                Order::Disconnect => self.disconnect(operator, target),
+                Order::End | Order::EndNow => self.end(operator, parse_session(target)?, order),
+            }
+        });
+        if let Some(audit) = &services.audit {
+            let name = if order == Order::Disconnect { "disconnect" } else { "endSession" };
+            // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
+            let target = match (address_of(target), session_of(target)) {
+                (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
+                (Some((host, None)), _) => host.to_string(),
+                (None, session) => session.map(|id| id.to_string()).unwrap_or_default(),
+            };
+            let operation = format!("{name}\ttarget={target}");
+            audit.operation(operator.ids, operator.address, &operation, outcome.is_ok());
+        }
+        outcome
+    }
+
+    fn disconnect(&self, operator: &Operator<'_>, target: &str) -> Result<Stopped, Refusal> {
+        let (address, session) = (address_of(target), session_of(target));
+        if address.is_none() && session.is_none() {
+            let text = "Invalid target: expected a session id (0x100000a2b3c0001), a client \
+                        address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
+            return Err(Refusal::new(400, text));
+        }
+        let mut survey = Survey::new(self);
+        let answers = survey.ask(&Disconnect {
+            bar_ms: None,
+            session: session.map(Session),
+            host: address.map(|(host, _)| host),
+            port: address.and_then(|(_, port)| port),
+            except: (operator.session != SessionId::NONE).then_some(operator.session.0),
+        });
+        let (report, target) = (report(&answers, &survey), target.trim());
+        if report.closed_count == 0 {
+            let which = if survey.is_whole() { "No server" } else { "No responding server" };
+            return Err(Refusal(
+                404,
+                format!("{which} has a client connection that matches {target}."),
+            ));
+        }
+        info!(
+            "Closed {} connections matching {target} at the request of {}",
+            report.closed_count,
+            operator.name()
+        );
+        Ok(report)
+    }
+
+    fn end(
+        &self,
+        operator: &Operator<'_>,
+        session: SessionId,
+        order: Order,
+    ) -> Result<Stopped, Refusal> {
+        if !self.dispatcher.services.status.get().is_serving() {
+            return Err(Refusal::new(503, "This server has no leader: try another server."));
+        }
+        if unpoisoned(self.endings.pending.lock()).len() >= MAX_ENDINGS {
+            return Err(Refusal(
+                429,
+                format!(
+                    "Too many pending endsession requests (limit {MAX_ENDINGS}): try again later."
+                ),
+            ));
+        }
+        let (mut survey, by) = (Survey::new(self), operator.name());
+        let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
+        let answers = survey.ask(&match timeout_ms {
+            Some(_) => bar_question(session),
+            None => Disconnect { bar_ms: None, ..bar_question(session) },
+        });
+        let mut report = report(&answers, &survey);
+        let is_home = |answer: &&Answer| answer.told.is_local;
+        let within_ms = match (timeout_ms, answers.iter().find(is_home)) {
+            (None, None) => return Err(unknown(session, &survey)),
+            // A local session has no ephemerals, and so no lock.
+            (None, Some(home)) => self.finish(&mut survey, Some(home), session, &by).map(|()| 0),
+            (Some(_), _) if order == Order::EndNow => {
+                self.finish(&mut survey, closing_member(&answers), session, &by).map(|()| 0)
+            }
+            (Some(timeout_ms), _) => {
+                let now_ms = clock::now_ms();
+                let mut notice = Notice::begin(now_ms, timeout_ms.unsigned_abs().into());
+                notice.hear(now_ms, &answers, survey.is_whole());
+                info!(
+                    "Disconnected session {session} at the request of {by}; it will be closed \
+                     once its client has had time to notice"
+                );
+                let give_up_ms = now_ms + 2 * notice.timeout_ms + GIVE_UP_MS;
+                let ending = Ending { notice, by, give_up_ms };
+                unpoisoned(self.endings.pending.lock()).entry(session).or_insert(ending);
+                self.endings.thread.get().into_iter().for_each(Thread::unpark);
+                Ok(notice.timeout_ms)
+            }
+        };
+        let within_ms = within_ms
+            .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
+        report.ending = Some(api::Ending {
+            session: Session(session),
+            has_ended: within_ms == 0,
+            within_ms,
+            is_told_first: within_ms > 0 && !survey.has_silent_member(),
+        });
+        Ok(report)
+    }
+
+    /// Has a member close the session.
+    fn finish(
+        &self,
+        survey: &mut Survey<'_>,
+        member: Option<&Answer>,
+        session: SessionId,
+        by: &str,
+    ) -> Result<(), String> {
+        let member = member.ok_or("no responding server is serving clients")?.member;
+        let question = Close { session: Session(session) };
+        let answer = survey
+            .ask_one(member, &question)
+            .ok_or("the server that was asked to close it did not respond")?;
+        answer.told.error.map_or(Ok(()), Err)?;
+        self.note_end(session, by);
+        Ok(())
+    }
+
+    /// Serialises the pending requests for a reload.
+    pub fn describe_endings(&self) -> Value {
+        let describe = |(session, ending): (&SessionId, &Ending)| {
+            let Ending { notice, by, give_up_ms } = ending;
+            let Notice { timeout_ms, since_ms, has_returned, is_whole } = notice;
+            json!([session.0, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole])
+        };
+        unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
+    }
+
+    /// Resumes the pending requests after a reload, unless the feature is now disabled.
+    pub fn resume_endings(&self, described: &Value) {
+        let Some(thread) = self.endings.thread.get() else { return };
+        let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
+        for (session, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole) in endings {
+            let notice = Notice { timeout_ms, since_ms, has_returned, is_whole };
+            let ending = Ending { notice, by, give_up_ms };
+            unpoisoned(self.endings.pending.lock()).insert(SessionId(session), ending);
+        }
+        thread.unpark();
+    }
+
+    fn note_end(&self, session: SessionId, by: &str) {
+        let services = &self.dispatcher.services;
+        let fact = Fact::Ended { by: by.into() };
+        services.session_notes.push(&Note { session, time_ms: services.now().wall_ms, fact });
+        info!("Closed session {session} at the request of {by}");
+    }
+
+    /// Renews a session's ban, and closes the session when that is safe. Returns whether the
+    /// request is finished.
+    fn advance(&self, session: SessionId, ending: &mut Ending) -> bool {
+        let is_serving = self.dispatcher.services.status.get().is_serving();
+        if is_serving && self.dispatcher.tree().session_timeout_ms(session).is_none() {
+            self.note_end(session, &ending.by);
+            return true;
+        }
+        let (mut survey, begun_ms) = (Survey::new(self), clock::now_ms());
+        let answers = survey.ask(&bar_question(session));
+        ending.notice.hear(clock::now_ms(), &answers, survey.is_whole());
+        // The answers say nothing about the time after the round began.
+        let outcome = match begun_ms >= ending.notice.end_ms() {
+            true => self.finish(&mut survey, closing_member(&answers), session, &ending.by),
+            false => Err("its client keeps reconnecting".to_owned()),
+        };
+        match outcome {
+            Err(cause) if begun_ms >= ending.give_up_ms => {
+                warn!(
+                    "Gave up closing session {session} (requested by {}): {cause}. The session is \
+                     still open",
+                    ending.by
+                );
+                true
+            }
+            outcome => outcome.is_ok(),
+        }
+    }
+}
+
+/// Chooses the server that closes a global session: this one, unless it serves no clients.
+fn closing_member(answers: &[Answer]) -> Option<&Answer> {
+    answers.iter().find(|answer| answer.told.takes_clients)
+}
+
+/// Reads `HOST:PORT` or `HOST`, also with the slash that ZooKeeper prints before an address.
+fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
+    let text = text.trim().trim_start_matches('/');
+    let (host, port) = match text.parse::<SocketAddr>() {
+        Ok(address) => (address.ip(), Some(address.port())),
+        Err(_) => (text.trim_matches(['[', ']']).parse::<IpAddr>().ok()?, None),
+    };
+    Some((host.to_canonical(), port))
+}
+
+/// Resumes a session on this member, and closes it.
+pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
+    let schemes = &on_call.dispatcher.services.schemes;
+    // The internal connection must satisfy `enforce.auth.schemes`.
+    let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
+    let identities = enforced.map(|scheme| Identity::new(scheme, "")).chain([closer()]).collect();
+    let password = schemes.session_password(session);
+    loopback::close_session(&on_call.tasks, identities, session, &password).map_err(|error| {
+        match error {
+            ChangeError::Refused(code) => {
+                format!("the leader rejected closeSession with error code {}", code.0)
+            }
+            ChangeError::Unreachable(error) => error.to_string(),
+        }
+    })
+}
+
+/// Drives the pending `endsession` requests until shutdown.
+pub fn run(on_call: &OnCall) {
+    let pending = || unpoisoned(on_call.endings.pending.lock());
+    while !on_call.is_stopping() {
+        let endings = pending().clone();
+        if endings.is_empty() {
+            thread::park();
+            continue;
+        }
+        for (session, mut ending) in endings.into_iter().filter(|_| !on_call.is_stopping()) {
+            match on_call.advance(session, &mut ending) {
+                true => pending().remove(&session),
+                false => pending().insert(session, ending),
+            };
+        }
+        thread::park_timeout(ROUND);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_ends_only_when_its_client_must_have_noticed() {
+        let told = |count, timeout_ms, has_returned| DisconnectResponse {
+            count,
+            timeout_ms,
+            has_returned,
+            ..Default::default()
+        };
+        let closed = |timeout_ms| told(1, timeout_ms, false);
+        let (quiet, returned, both) = (told(0, 0, false), told(0, 0, true), told(1, 0, true));
+        // A round each second: the answer of one member, and whether all have answered.
+        for (rounds, end_ms) in [
+            (vec![(closed(12_000), true), (returned.clone(), true)], 3000),
+            (vec![(closed(12_000), true), (quiet.clone(), true)], 8000),
+            (vec![(closed(12_000), false), (quiet.clone(), true)], 12_000),
+            (vec![(closed(12_000), false), (returned.clone(), false)], 3000),
+            (vec![(closed(30_000), true)], 20_000),
+            (vec![(closed(3000), true)], 8000),
+            (vec![(quiet, true), (returned, true), (both, true)], 2000 + 8000),
+        ] {
+            let mut notice = Notice::begin(0, 12_000);
+            for ((told, is_whole), second) in rounds.iter().zip(0..) {
+                let answers = [Answer { member: None, told: told.clone() }];
+                notice.hear(second * 1000, &answers, *is_whole);
+            }
+            assert_eq!(notice.end_ms(), end_ms, "{rounds:?}");
+        }
+    }
+
+    #[test]
+    fn addresses_are_read_as_all_tools_print_them() {
+        for (text, expected) in [
+            ("10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),
+            ("/10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),
+            ("10.0.0.7", Some(("10.0.0.7", None))),
+            ("/[0:0:0:0:0:0:0:1]:5", Some(("::1", Some(5)))),
+            ("[::ffff:10.0.0.7]", Some(("10.0.0.7", None))),
+            ("app.example.org", None),
+            ("0x100000a2b3c0001", None),
+        ] {
+            let expected = expected.map(|(host, port)| (host.parse().expect("an address"), port));
+            assert_eq!(address_of(text), expected, "{text}");
+        }
+    }
+}

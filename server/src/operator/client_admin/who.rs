@@ -1,0 +1,310 @@
+//! Implements the `who` command, which lists the holder, waiters and watchers of a lock znode.
+//!
+//! Ephemeral owners come from the local tree, and all servers contribute connection details.
+//! Permissions match the client port: listing children requires READ, and a child's owner requires
+//! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
+//! queried znode and the one that the client owns or watches.
+
+use super::fan_out::{Answer, Survey};
+use super::handlers::MAX_WATCHERS;
+use super::{OnCall, Refusal, shortened};
+use crate::peers::rpc::PART_BYTES;
+use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
+use oxkeeper_admin_api::on_call::{Connection, Owner, Watcher, Who};
+use oxkeeper_admin_api::{OnMember, Session};
+use oxkeeper_auth::{Identity, Permissions};
+use oxkeeper_proto::lock_recipe::{Roles, Ticket};
+use oxkeeper_proto::{SessionId, path, perms};
+use oxkeeper_tree::{Node, OwnerKind};
+use std::collections::{BTreeMap, BinaryHeap};
+use std::time::{Duration, Instant};
+
+/// Limit on the listed ephemerals.
+const MAX_LISTED: usize = 2000;
+/// These limits make a query to the other servers fit into one message.
+const MAX_PATH_BYTES: usize = 4096;
+const MAX_NAME_BYTES: usize = 1024;
+/// Bytes per child in a query, in addition to its name.
+const ENTRY_BYTES: usize = 24;
+/// Limit for the pass over the children, which is enough for some millions.
+const SEARCH_TIME: Duration = Duration::from_secs(4);
+
+/// An ephemeral znode, a contender for the lock, or a child with a sequence number that may be one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Owned {
+    rank: (u64, i64),
+    /// Empty for the znode that was asked for.
+    name: String,
+    ticket: Ticket,
+    /// `None` if the znode is not ephemeral, or the caller may not see the Stat.
+    owner: Option<SessionId>,
+    /// `None` if the caller may not see the Stat.
+    ctime: Option<i64>,
+    is_admin: bool,
+}
+
+impl Owned {
+    fn is_persistent(&self) -> bool {
+        self.owner.is_none() && self.ctime.is_some()
+    }
+}
+
+/// Collects the first znodes of a lock.
+#[derive(Default)]
+struct Candidates {
+    first: BinaryHeap<Owned>,
+    /// Persistent children that may be entries of a queue.
+    ambiguous: BinaryHeap<Owned>,
+    has_ephemeral_contender: bool,
+    ephemeral_count: usize,
+}
+
+impl Candidates {
+    fn offer(&mut self, owned: Owned) {
+        self.ephemeral_count += usize::from(!owned.is_persistent());
+        self.has_ephemeral_contender |= owned.owner.is_some() && owned.ticket.is_contender();
+        let is_ambiguous = owned.is_persistent() && !owned.ticket.is_unambiguous();
+        let heap = if is_ambiguous { &mut self.ambiguous } else { &mut self.first };
+        heap.push(owned);
+        if heap.len() > MAX_LISTED {
+            heap.pop();
+        }
+    }
+
+    fn into_sorted(mut self) -> Vec<Owned> {
+        if self.has_ephemeral_contender {
+            self.first.append(&mut self.ambiguous);
+        }
+        let mut sorted = self.first.into_sorted_vec();
+        sorted.truncate(MAX_LISTED);
+        sorted
+    }
+}
+
+/// What the tree says about a znode.
+struct Lock {
+    /// In the order of their sequence numbers.
+    owned: Vec<Owned>,
+    count: usize,
+    is_admin: bool,
+}
+
+/// The caller of one search.
+struct Caller<'a> {
+    on_call: &'a OnCall,
+    ids: &'a [Identity],
+    session: SessionId,
+    /// Caches ACL checks, because many children may share one long ACL.
+    permissions: Permissions,
+}
+
+pub fn child_path(parent: &str, name: &str) -> String {
+    match name {
+        "" => parent.to_owned(),
+        _ => format!("{}/{name}", parent.trim_end_matches('/')),
+    }
+}
+
+impl OnCall {
+    /// Answers for a caller with these identities, and with this session if it has one.
+    ///
+    /// # Errors
+    /// The znode does not exist, the caller may not read it, or too many queries are running.
+    pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
+        if path.len() > MAX_PATH_BYTES {
+            let text =
+                format!("Path too long: the who command accepts at most {MAX_PATH_BYTES} bytes.");
+            return Err(Refusal(400, text));
+        }
+        path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
+        let mut caller = Caller { on_call: self, ids, session, permissions: Default::default() };
+        self.gate.pass(|| self.is_stopping(), || caller.who(path))
+    }
+}
+
+impl Caller<'_> {
+    fn permits(&mut self, node: &Node<'_>, permission: i32) -> bool {
+        let schemes = &self.on_call.dispatcher.services.schemes;
+        self.permissions.permits(schemes, node.acl(), permission, self.ids)
+    }
+
+    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: Ticket) -> Option<Owned> {
+        let is_admin = self.permits(node, perms::ADMIN);
+        let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
+        let owner = match (&stat, node.owner_kind()) {
+            (Some(_), OwnerKind::Ephemeral(owner)) => Some(owner),
+            // Leaving these out could make a waiter look like the holder.
+            (None, _) if ticket.sequence.is_some() => None,
+            _ if ticket.is_contender() => None,
+            _ => return None,
+        };
+        let rank = ticket.rank(stat.as_ref().map_or(0, |stat| stat.czxid));
+        let (name, ctime) = (shortened(name, MAX_NAME_BYTES), stat.map(|stat| stat.ctime));
+        Some(Owned { rank, name, ticket, owner, ctime, is_admin })
+    }
+
+    /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
+    fn read_lock(&mut self, path: &str) -> Result<Lock, Refusal> {
+        let (dispatcher, begun) = (&self.on_call.dispatcher, Instant::now());
+        let (mut candidates, mut is_admin) = (Candidates::default(), false);
+        for part in 0.. {
+            let tree = dispatcher.tree();
+            let node = tree.get(path).ok_or(Refusal::new(404, "There is no such znode."))?;
+            if !self.permits(&node, perms::READ) {
+                return Err(Refusal::new(
+                    403,
+                    "Permission denied: READ is required on this znode.",
+                ));
+            }
+            is_admin = self.permits(&node, perms::ADMIN);
+            let mut keep = |owned| candidates.offer(owned);
+            if part == 0 {
+                self.owned(&node, "", Ticket::default()).into_iter().for_each(&mut keep);
+            }
+            let Some(names) = node.children_in_part(part) else { break };
+            let parent = node.stat();
+            for name in names {
+                let child = tree.get(&child_path(path, name));
+                child
+                    .and_then(|child| self.owned(&child, name, Ticket::of(name, &parent)))
+                    .into_iter()
+                    .for_each(&mut keep);
+            }
+            drop(tree);
+            dispatcher.let_others_in();
+            if begun.elapsed() > SEARCH_TIME || self.on_call.is_stopping() {
+                return Err(Refusal::new(
+                    503,
+                    "The search timed out: this znode has too many children.",
+                ));
+            }
+        }
+        Ok(Lock { count: candidates.ephemeral_count, owned: candidates.into_sorted(), is_admin })
+    }
+
+    fn who(&mut self, path: &str) -> Result<Who, Refusal> {
+        let lock = self.read_lock(path)?;
+        let now_ms = self.on_call.dispatcher.services.now().wall_ms;
+        let mut survey = Survey::new(self.on_call);
+        let mut owners: BTreeMap<SessionId, OnMember<Connection>> = BTreeMap::new();
+        let (mut watchers, mut watch_count) = (Vec::new(), 0);
+        let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
+        for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
+            let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
+            let children: Vec<&Owned> = batch
+                .iter()
+                .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
+                .collect();
+            let answers = survey.ask(&members::Lock {
+                path: path.to_owned(),
+                itself: number == 0,
+                sessions: sessions.collect(),
+                names: children.iter().map(|owned| owned.name.clone()).collect(),
+            });
+            for answer in &answers {
+                for owner in &answer.told.owners {
+                    // A member may still have the connection that a client has left.
+                    if let Some(Session(session)) = owner.session
+                        && owners
+                            .get(&session)
+                            .is_none_or(|known| owner.connected_ms < known.item.connected_ms)
+                    {
+                        owners.insert(session, answer.marked(owner.clone()));
+                    }
+                }
+                watch_count += answer.told.watch_count;
+                for told in &answer.told.watchers {
+                    match self.watcher(answer, told, path, &lock, &children) {
+                        Some(watcher) if watchers.len() < 2 * MAX_WATCHERS => {
+                            watchers.push(watcher)
+                        }
+                        Some(_) => {}
+                        None => may_see_all = false,
+                    }
+                }
+            }
+        }
+        watchers.sort_by_cached_key(|(place, row)| {
+            (*place, row.client.item.session.map(|session| session.0.to_string()))
+        });
+        let mut roles = Roles::default();
+        let row = |owned: &Owned| {
+            let session = owned.owner;
+            let client = session.and_then(|session| owners.get(&session));
+            let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
+            let shown = client.filter(|_| is_shown).map(|client| &client.item);
+            Owner {
+                role: if owned.name.is_empty() {
+                    "holder"
+                } else {
+                    roles.next(owned.ticket, session)
+                }
+                .to_owned(),
+                path: child_path(path, &owned.name),
+                sequence: owned.ticket.sequence,
+                session: session.map(Session),
+                age_ms: owned.ctime.map(|ctime| (now_ms - ctime).max(0)),
+                is_connected: match session {
+                    Some(_) if client.is_some() => Some(true),
+                    Some(_) => survey.is_whole().then_some(false),
+                    None => None,
+                },
+                member: client.and_then(|client| client.member),
+                address: shown.map(|client| client.address.clone()),
+                identities: shown.map(|client| client.identities.clone()),
+                connected_ms: shown.map(|client| client.connected_ms),
+                opened_on: None,
+            }
+        };
+        Ok(Who {
+            path: path.to_owned(),
+            ephemerals: lock.owned.iter().map(row).collect(),
+            ephemeral_count: lock.count,
+            watchers: watchers.into_iter().map(|(_, row)| row).collect(),
+            watch_count: Some(watch_count),
+            may_see_all: Some(may_see_all),
+            missing: survey.missing(),
+        })
+    }
+
+    /// Returns a watcher and its sort key, or `None` if the caller may not see it. Even the session
+    /// id is then hidden: no client request reveals it, and it can be enough to hijack the session.
+    fn watcher(
+        &mut self,
+        answer: &Answer<LockResponse>,
+        told: &LockWatcher,
+        path: &str,
+        lock: &Lock,
+        children: &[&Owned],
+    ) -> Option<(Option<(u64, i64)>, Watcher)> {
+        let (place, watched, is_admin) = match told.child {
+            Some(at) => {
+                let child = children.get(at)?;
+                (Some(child.rank), child_path(path, &child.name), child.is_admin)
+            }
+            None => {
+                let watched = path.get(..told.length)?;
+                let tree = self.on_call.dispatcher.tree();
+                (None, watched.to_owned(), self.permits(&tree.get(watched)?, perms::ADMIN))
+            }
+        };
+        let is_own = told.client.session == Some(Session(self.session));
+        let client = answer.marked(told.client.clone());
+        let row = Watcher { client, path: watched, kind: told.kind.clone() };
+        (is_own || (is_admin && lock.is_admin)).then_some((place, row))
+    }
+}
+
+/// Splits the ephemerals into as many requests as they need, and at least one.
+fn batches<'a>(owned: &'a [Owned], path: &str) -> Vec<&'a [Owned]> {
+    let (mut batches, mut first, mut bytes) = (Vec::new(), 0, path.len());
+    for (at, entry) in owned.iter().enumerate() {
+        bytes += entry.name.len() + ENTRY_BYTES;
+        if bytes > PART_BYTES {
+            batches.push(&owned[first..at]);
+            (first, bytes) = (at, path.len() + entry.name.len() + ENTRY_BYTES);
+        }
+    }
+    batches.push(&owned[first..]);
+    batches
+}

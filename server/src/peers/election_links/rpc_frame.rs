@@ -1,0 +1,143 @@
+//! The wire format of [RPCs between servers](crate::peers::questions) on the election connections.
+//!
+//! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
+//! which ZooKeeper and Oxkeeper 0.1.0 ignore.
+
+use super::ElectionLinks;
+use crate::peers::rpc::MEMBERSHIP_PREFIX;
+use bytes::{Buf as _, BufMut as _, Bytes};
+use oxkeeper_net::mio::{Registry, Token};
+use oxkeeper_zab::Sid;
+
+/// Stands where a vote has the sender's state.
+const MAGIC: &[u8; 4] = b"oxqa";
+/// The head ends with zeros where a vote has its version and the length of its configuration.
+const HEAD_BYTES: usize = 44;
+/// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
+const MAX_UNSENT_BYTES: usize = 32 << 10;
+/// The minimum interval between connection attempts triggered by RPCs.
+const DIAL_MS: u64 = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Question = 1,
+    /// The question is understood, and its answer will follow.
+    Taken,
+    /// Too many questions wait.
+    Busy,
+    /// A part of the answer.
+    Part,
+    /// Asks for the next part.
+    More,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Letter {
+    pub kind: Kind,
+    /// The number that the asking member has given its question.
+    pub id: u64,
+    /// Where a part begins in the answer.
+    pub offset: usize,
+    /// The length of the whole answer.
+    pub total: usize,
+    pub content: Bytes,
+}
+
+impl Letter {
+    pub fn new(kind: Kind, id: u64) -> Self {
+        Self { kind, id, offset: 0, total: 0, content: Bytes::new() }
+    }
+
+    /// Reads a message of the election port; `None` if it is not an RPC frame.
+    pub fn decode(message: &[u8]) -> Option<Self> {
+        let (head, content) = message.split_at_checked(HEAD_BYTES)?;
+        let mut head = head.strip_prefix(MAGIC)?;
+        let [kind, id, offset, total] = std::array::from_fn(|_| head.get_u64());
+        let kinds = [Kind::Question, Kind::Taken, Kind::Busy, Kind::Part, Kind::More];
+        Some(Self {
+            kind: kinds.into_iter().find(|known| *known as u64 == kind)?,
+            id,
+            offset: offset.try_into().ok()?,
+            total: total.try_into().ok()?,
+            content: Bytes::copy_from_slice(content),
+        })
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_slice(MAGIC);
+        for number in [self.kind as u64, self.id, self.offset as u64, self.total as u64, 0] {
+            out.put_u64(number);
+        }
+        out.put_slice(&self.content);
+    }
+}
+
+impl ElectionLinks {
+    /// Returns the connection with a member, and dials it if there is none.
+    pub fn reach(&mut self, registry: &Registry, to: Sid, now_ms: u64) -> Option<Token> {
+        let remote = self.remote(registry, to);
+        let link = remote.link;
+        let is_due = now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms);
+        if link.is_none() && is_due && remote.redial_at_ms.is_none() {
+            remote.beat_dial_ms = now_ms + DIAL_MS;
+            self.dial(registry, to, now_ms);
+        }
+        link
+    }
+
+    /// Sends an RPC frame, and returns false if that is not possible at once.
+    pub fn send_letter(
+        &mut self,
+        registry: &Registry,
+        to: Sid,
+        letter: &Letter,
+        now_ms: u64,
+    ) -> bool {
+        let Some(token) = self.remotes.get(&to).and_then(|remote| remote.link) else {
+            return false;
+        };
+        let link = self.links.get_mut(&token);
+        let Some(link) = link.filter(|link| link.output.pending_bytes() <= MAX_UNSENT_BYTES) else {
+            return false;
+        };
+        link.output.frame(|out| letter.encode(out));
+        self.flush(registry, token, now_ms);
+        true
+    }
+
+    /// Returns the RPC frames since the last call. Those of servers outside the configuration are
+    /// dropped, except for membership requests: their sender may be about to join, or have left.
+    pub fn take_letters(&mut self) -> Vec<(Sid, Letter)> {
+        let mut letters = std::mem::take(&mut self.letters);
+        letters.retain(|(from, letter)| {
+            self.members.contains_key(from)
+                || (letter.kind == Kind::Question && letter.content.starts_with(MEMBERSHIP_PREFIX))
+        });
+        letters
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_zab::{Beat, Notification};
+
+    #[test]
+    fn a_letter_is_read_back_and_is_neither_a_vote_nor_a_beat() {
+        for content in ["", "{\"ask\":\"clients\"}"] {
+            let letter = Letter {
+                offset: usize::MAX,
+                total: 7,
+                content: content.into(),
+                ..Letter::new(Kind::Question, u64::MAX)
+            };
+            let mut message = Vec::new();
+            letter.encode(&mut message);
+            assert_eq!(Letter::decode(&message), Some(letter));
+            assert!((0..HEAD_BYTES).all(|length| Letter::decode(&message[..length]).is_none()));
+            let vote = Notification::decode(&message).expect("readable");
+            assert_eq!((vote.state, vote.version, vote.config), (None, 0, None));
+            assert_eq!(Beat::decode(&message), None);
+        }
+    }
+}

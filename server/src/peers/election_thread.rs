@@ -1,0 +1,114 @@
+//! The election thread, which owns the election connections and exchanges heartbeats
+//! (`life-does-not-queue`).
+//!
+//! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
+//! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.
+
+use super::election_links::ElectionLinks;
+use super::rpc::Questions;
+use super::{Host, WAKE};
+use crate::system::locks::unpoisoned;
+use oxkeeper_net::Wakeup;
+use oxkeeper_net::mio::{Events, Poll, Registry};
+use oxkeeper_zab::Vitals;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// The election connections, as both threads use them.
+pub struct SharedElection {
+    links: Mutex<ElectionLinks>,
+    registry: Registry,
+    /// Wakes the thread of [`Beats`].
+    pub wakeup: Arc<Wakeup>,
+    pub questions: Questions,
+}
+
+impl SharedElection {
+    /// `open` gets the poll in which the connections are to be, and what wakes it.
+    ///
+    /// # Errors
+    /// The poll instance cannot be created.
+    pub fn open(
+        open: impl FnOnce(&Registry, &Arc<Wakeup>) -> ElectionLinks,
+    ) -> io::Result<(Arc<Self>, Poll)> {
+        let poll = Poll::new()?;
+        let (registry, wakeup) =
+            (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
+        let links = Mutex::new(open(&registry, &wakeup));
+        Ok((Arc::new(Self { links, registry, wakeup, questions: Questions::default() }), poll))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, ElectionLinks> {
+        unpoisoned(self.links.lock())
+    }
+
+    /// Changes the connections from another thread, which may set timers.
+    pub fn change(&self, change: impl FnOnce(&mut ElectionLinks, &Registry)) {
+        change(&mut self.lock(), &self.registry);
+        self.wakeup.wake();
+    }
+}
+
+/// The thread.
+pub struct Beats {
+    pub host: Arc<dyn Host>,
+    pub poll: Poll,
+    pub election: Arc<SharedElection>,
+    pub vitals: Arc<Vitals>,
+    /// Wakes the peer thread.
+    pub peers: Arc<Wakeup>,
+}
+
+impl Beats {
+    /// Runs until the server stops.
+    pub fn run(mut self) {
+        let mut events = Events::with_capacity(256);
+        while !self.host.is_stopping() {
+            self.sleep(&mut events);
+            let (now_ms, registry) = (self.host.now().mono_ms, self.poll.registry());
+            let mut links = self.election.lock();
+            for event in events.iter().filter(|event| event.token() != WAKE) {
+                links.on_event(registry, event, now_ms);
+            }
+            links.tick(registry, now_ms);
+            // Read the clock after the heartbeats, so that a grant never appears to arrive before
+            // it was requested.
+            let now_ms = self.host.now().mono_ms;
+            let answers = links
+                .take_beats()
+                .into_iter()
+                .filter_map(|(from, beat)| self.vitals.hear(now_ms, from, beat));
+            for beat in answers.chain(self.vitals.tick(now_ms)) {
+                links.send_beat(registry, &beat, now_ms);
+            }
+            links.take_refusing().into_iter().for_each(|sid| self.vitals.refused(now_ms, sid));
+            self.election.questions.hear(&mut links, registry, now_ms);
+            let has_news = links.has_news();
+            drop(links);
+            if has_news {
+                self.peers.wake();
+            }
+        }
+    }
+
+    /// Waits for an event or the next timer.
+    fn sleep(&mut self, events: &mut Events) {
+        let mut wait_ms = 0;
+        let may_sleep = self.election.wakeup.fall_asleep(|| {
+            let links = self.election.lock();
+            let next_ms =
+                links.next_timer_ms().unwrap_or(u64::MAX).min(self.vitals.next_timer_ms());
+            wait_ms = next_ms.saturating_sub(self.host.now().mono_ms);
+            wait_ms == 0 || links.has_finished_handshakes() || self.host.is_stopping()
+        });
+        let polled = self
+            .poll
+            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+        self.election.wakeup.awake();
+        match polled {
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
+            _ => {}
+        }
+    }
+}
