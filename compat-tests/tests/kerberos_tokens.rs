@@ -6,8 +6,8 @@ use oxkeeper_driver::client::State;
 use oxkeeper_driver::{Builder, Properties, Security};
 use oxkeeper_kerberos::{Initiator, Kerberos};
 use oxkeeper_sasl::{
-    Acceptor, Authenticated, GssAcceptor, GssInitiator, Initiative, Initiator as _, KerberosLogin,
-    Verdict,
+    Acceptor, Authenticated, GssAcceptor, GssInitiator, Initiator as _, InitiatorStep,
+    KerberosLogin, Verdict,
 };
 use oxkeeper_testkit::wait_until;
 use std::fs;
@@ -52,7 +52,7 @@ fn talk(server: &mut GssAcceptor, initiator: &Initiator) -> (Authenticated, Vec<
     let mut client = GssInitiator::new(initiator.context("zookeeper", "localhost").unwrap());
     let (mut token, mut first) = (Vec::new(), None);
     loop {
-        let (Initiative::Send(answer) | Initiative::SendLast(answer)) =
+        let (InitiatorStep::Send(answer) | InitiatorStep::SendLast(answer)) =
             client.step(&token).unwrap()
         else {
             panic!("no answer")
@@ -137,12 +137,12 @@ fn we_log_in_to_java(stream: &mut TcpStream, alice: &Initiator) {
     let mut token = Vec::new();
     loop {
         match client.step(&token).unwrap() {
-            Initiative::Send(answer) => send(stream, &answer),
-            Initiative::SendLast(answer) => {
+            InitiatorStep::Send(answer) => send(stream, &answer),
+            InitiatorStep::SendLast(answer) => {
                 send(stream, &answer);
                 break;
             }
-            Initiative::Done => panic!("the client has the last word"),
+            InitiatorStep::Done => panic!("the client has the last word"),
         }
         token = receive(stream);
     }

@@ -3,7 +3,7 @@
 
 mod ca;
 
-use ca::{Authority, Holder, Role, SECONDS_PER_DAY};
+use ca::{CertificateAuthority, Holder, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
 use oxkeeper_datadir::Failure;
@@ -181,7 +181,7 @@ fn file_names(holder: &Holder) -> (String, String) {
 }
 
 /// Loads the directory's CA, or creates one.
-fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
+fn open_authority(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
     let (file, key_file) = (directory.join(AUTHORITY_FILE), directory.join(AUTHORITY_KEY_FILE));
     let read = |path: &Path| match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
@@ -197,9 +197,11 @@ fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
         ))
     };
     let authority = match (read(&file)?, read(&key_file)?) {
-        (Some(pem), Some(key)) => Authority::read(pem, &key).map_err(|error| refusal(&error))?,
+        (Some(pem), Some(key)) => {
+            CertificateAuthority::read(pem, &key).map_err(|error| refusal(&error))?
+        }
         (None, None) => {
-            let authority = Authority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
+            let authority = CertificateAuthority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
                 .map_err(|error| Failure::unexpected(error.to_string()))?;
             replace(&key_file, &authority.key_pem(), PRIVATE)?;
             replace(&file, &authority.pem, PUBLIC)?;

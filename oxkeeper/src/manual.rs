@@ -158,7 +158,7 @@ fn configuration_page() -> io::Result<Vec<u8>> {
         );
         let status = match row.status {
             Status::EnsembleOnly(_) => " For members of an ensemble.".to_owned(),
-            Status::KnownNotYet(why) | Status::Protective(why) => {
+            Status::Unsupported(why) | Status::UnsupportedSecurity(why) => {
                 format!(" Not supported: {why}")
             }
             Status::Supported(_) | Status::Ignored(_) => String::new(),

@@ -14,7 +14,7 @@ use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, Member, Sid};
-use probe::{Seen, Silence};
+use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
 
 /// Metrics in `mntr` that show the use of a feature, and the option that enables it.
@@ -24,7 +24,7 @@ const TRACES: &[(&str, &str)] = &[
     ("zk_observer_masters_connections", "observerMasterPort"),
 ];
 
-type Answers = BTreeMap<Sid, Result<Seen, Silence>>;
+type Answers = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 
 /// Queries all servers in parallel, and reports why starting or stopping this one would be unsafe.
 /// Returns the releases of those that run ZooKeeper.
@@ -138,7 +138,7 @@ fn client_port(members: &Config, sid: Sid, own: Option<(Sid, u16)>) -> Option<u1
     (sid == me || !shares_machine).then_some(port)
 }
 
-fn judge_standalone(report: &mut Report, name: &str, seen: &Seen, is_own: bool) {
+fn judge_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: bool) {
     let text = format!("{name} at {} runs standalone, outside the ensemble", seen.address);
     if is_own {
         // Restarting it with this configuration is the remedy.
@@ -148,7 +148,7 @@ fn judge_standalone(report: &mut Report, name: &str, seen: &Seen, is_own: bool) 
     }
 }
 
-fn judge_version(report: &mut Report, name: &str, seen: &Seen) {
+fn judge_version(report: &mut Report, name: &str, seen: &ServerInfo) {
     let Some(release) = Release::of_zookeeper(&seen.version) else { return };
     if release.is_too_old() {
         report.bad(
@@ -164,11 +164,11 @@ fn judge_version(report: &mut Report, name: &str, seen: &Seen) {
 fn judge_members(
     report: &mut Report,
     name: &str,
-    (sid, seen): (Sid, &Seen),
+    (sid, seen): (Sid, &ServerInfo),
     ensemble: &EnsembleConfig,
     is_running: bool,
 ) {
-    let Seen { address, version, mode, zxid, .. } = seen;
+    let ServerInfo { address, version, mode, zxid, .. } = seen;
     let summary = format!("{name} at {address}: {version}, {mode}, zxid {zxid}");
     let ours = &ensemble.config;
     let (differences, agreement) = match &seen.config {
@@ -210,7 +210,7 @@ fn judge_members(
 fn judge_options(
     report: &mut Report,
     name: &str,
-    seen: &Seen,
+    seen: &ServerInfo,
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) {
@@ -239,7 +239,7 @@ fn judge_options(
             .get(*figure)
             .is_some_and(|value| value.parse::<f64>().is_ok_and(|value| value > 0.0));
         if in_use
-            && table::find(option).is_some_and(|row| matches!(row.status, Status::KnownNotYet(_)))
+            && table::find(option).is_some_and(|row| matches!(row.status, Status::Unsupported(_)))
         {
             report.bad(
                 EXIT_UNEXPECTED_ERROR,

@@ -48,7 +48,7 @@ impl Report {
         for finding in findings {
             match finding {
                 Finding::Good(what) => self.good(&what),
-                Finding::Odd(what) => self.odd(&what),
+                Finding::Warning(what) => self.odd(&what),
                 Finding::Bad(failure) => self.bad(code_of(failure.exit_code), &failure.message),
             }
         }

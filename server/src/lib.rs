@@ -35,7 +35,7 @@ pub mod tls;
 pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
 pub use system::failure::Failure;
 
-use lifecycle::reload::{self, Heritage, Origin, Reloader};
+use lifecycle::reload::{self, InheritedState, Origin, Reloader};
 use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
@@ -88,7 +88,7 @@ fn run(
     oxkeeper_kernel::limit_arenas();
     oxkeeper_net::reserve_descriptors();
     let (reloader, mut heritage) = Reloader::begin(origin)?;
-    request.content = heritage.as_mut().and_then(Heritage::take_content);
+    request.content = heritage.as_mut().and_then(InheritedState::take_content);
     let config::Loaded { config, notices } = config::load(&request).map_err(failed)?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
     let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));

@@ -32,7 +32,7 @@ pub enum Finding {
     /// The check passed.
     Good(String),
     /// A warning: the server can start anyway, or the problem may be temporary.
-    Odd(String),
+    Warning(String),
     /// The server does not start.
     Bad(Failure),
 }
@@ -60,7 +60,7 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     let admin = match judge("the AdminServer certificate", open_admin(config)) {
         // As in ZooKeeper, a member runs without its AdminServer if necessary.
         Some(Finding::Bad(failure)) if config.ensemble.is_some() => {
-            Some(Finding::Odd(failure.message))
+            Some(Finding::Warning(failure.message))
         }
         finding => finding,
     };
@@ -115,7 +115,7 @@ pub fn check_room(config: &ServerConfig) -> Vec<Finding> {
     let disks = limits::disks(config);
     limits::of_disks(&disks)
         .filter(Usage::is_near)
-        .map(|usage| Finding::Odd(usage.warning()))
+        .map(|usage| Finding::Warning(usage.warning()))
         .collect()
 }
 
@@ -190,7 +190,12 @@ pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
     };
     let hosts = hosts_of(&ensemble.config, None);
     let warning = |host| loopback::warning(host, loopback::resolve(host)?, &hosts);
-    ensemble.own_addresses().iter().filter_map(|own| warning(&own.host)).map(Finding::Odd).collect()
+    ensemble
+        .own_addresses()
+        .iter()
+        .filter_map(|own| warning(&own.host))
+        .map(Finding::Warning)
+        .collect()
 }
 
 #[derive(Default)]
@@ -239,7 +244,7 @@ impl Ports {
         };
         self.findings.push(match exit_code {
             Some(exit_code) => Finding::Bad(Failure { exit_code, message: text }),
-            None => Finding::Odd(text),
+            None => Finding::Warning(text),
         });
     }
 }

@@ -4,13 +4,13 @@
 
 mod registry;
 
-pub(crate) use registry::LoginBook;
+pub(crate) use registry::SaslRegistry;
 
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_auth::{
-    Ensemble, Identity, Logins, Mechanism, NameCheck, NameObserver, ProvenScheme, Sasl,
+    Ensemble, Identity, Mechanism, MechanismFactory, NameCheck, NameObserver, ProvenScheme, Sasl,
     SchemeOptions, SessionSecret,
 };
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
@@ -22,7 +22,7 @@ use oxkeeper_sasl::{
     SectionError, Service, Unmapped, Users, X509Scheme,
 };
 use oxkeeper_tls::{Cause, Certificate, OptionError};
-use registry::Authority;
+use registry::CredentialSource;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -46,11 +46,11 @@ pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<Scheme
 pub(crate) fn scheme_options_with_book(
     config: &ServerConfig,
     metrics: &Metrics,
-) -> Result<(SchemeOptions, Arc<LoginBook>), Failure> {
+) -> Result<(SchemeOptions, Arc<SaslRegistry>), Failure> {
     let security = &config.security;
     let (login, authority) = find_login(config)?.unzip();
     let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
-    let book = LoginBook::new(authority.unwrap_or(Authority::Nobody), scheme.clone());
+    let book = SaslRegistry::new(authority.unwrap_or(CredentialSource::Nobody), scheme.clone());
     let mut proven: Vec<(&'static str, Arc<dyn ProvenScheme>)> = Vec::new();
     if security.providers.sasl {
         proven.push(("sasl", scheme.clone()));
@@ -267,7 +267,7 @@ pub(crate) fn open_section<T, E: fmt::Display>(
 }
 
 /// Returns how clients authenticate.
-fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Failure> {
+fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
     match read_login(config, &path) {
         // This is Java's default JAAS file, which may be meant for other applications.
@@ -284,7 +284,7 @@ fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, Authority)>, Fa
 fn read_login(
     config: &ServerConfig,
     path: &Path,
-) -> Result<Option<(Acceptor, Authority)>, Failure> {
+) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
     let section = &config.security.sasl.section;
     // ZooKeeper also uses this wording for an unreadable file.
     let missing = |cause: String| {
@@ -312,7 +312,7 @@ fn read_login(
 fn open_for_clients(
     config: &ServerConfig,
     login: &Login,
-) -> Result<(Acceptor, Authority), KerberosError> {
+) -> Result<(Acceptor, CredentialSource), KerberosError> {
     match login {
         Login::Digest(users) => {
             let mut users = users.clone();
@@ -320,16 +320,20 @@ fn open_for_clients(
                 users.set_super_password(password.reveal());
             }
             let users = Arc::new(users);
-            Ok((Acceptor::Digest(users.clone()), Authority::Passwords(users)))
+            Ok((Acceptor::Digest(users.clone()), CredentialSource::Passwords(users)))
         }
         Login::Kerberos(own) => {
-            let authority = Authority::of_keytab(&kerberos_settings(config).complete(own));
+            let authority = CredentialSource::of_keytab(&kerberos_settings(config).complete(own));
             Ok((Acceptor::open(config, login)?, authority))
         }
     }
 }
 
-fn logins(login: Acceptor, scheme: Arc<SaslScheme>, book: Arc<LoginBook>) -> Arc<dyn Logins> {
+fn logins(
+    login: Acceptor,
+    scheme: Arc<SaslScheme>,
+    book: Arc<SaslRegistry>,
+) -> Arc<dyn MechanismFactory> {
     match login {
         Acceptor::Digest(users) => Arc::new(Passwords { users, scheme, book }),
         Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme, book }),
@@ -387,10 +391,10 @@ fn refusal(message: &str) -> Failure {
 struct Passwords {
     users: Arc<Users>,
     scheme: Arc<SaslScheme>,
-    book: Arc<LoginBook>,
+    book: Arc<SaslRegistry>,
 }
 
-impl Logins for Passwords {
+impl MechanismFactory for Passwords {
     fn begin(&self) -> Box<dyn Mechanism> {
         let acceptor =
             DigestAcceptor::new(Service::Clients, self.users.clone(), oxkeeper_tls::random());
@@ -406,7 +410,7 @@ impl Logins for Passwords {
 struct Tickets {
     acceptor: oxkeeper_kerberos::Acceptor,
     scheme: Arc<SaslScheme>,
-    book: Arc<LoginBook>,
+    book: Arc<SaslRegistry>,
 }
 
 impl fmt::Debug for Tickets {
@@ -415,7 +419,7 @@ impl fmt::Debug for Tickets {
     }
 }
 
-impl Logins for Tickets {
+impl MechanismFactory for Tickets {
     fn begin(&self) -> Box<dyn Mechanism> {
         Box::new(ClientLogin::new(
             self.book.watch(GssAcceptor::new(self.acceptor.context())),

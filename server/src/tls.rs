@@ -9,8 +9,8 @@ use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_monitor::health::certificates::{Credentials, judge};
 use oxkeeper_tls::Cause;
 pub use oxkeeper_tls::{
-    Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload,
-    Session, SessionError, Side, first_bytes,
+    Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
+    PortMode, Reload, Session, SessionError, Side, first_bytes,
 };
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{self, Builder};
@@ -20,9 +20,10 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The contexts whose files are polled.
-static WATCHED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
+static WATCHED: Mutex<WatchedContexts> =
+    Mutex::new(WatchedContexts { contexts: Vec::new(), has_thread: false });
 
-struct Followed {
+struct WatchedContexts {
     contexts: Vec<Weak<Context>>,
     has_thread: bool,
 }
@@ -76,7 +77,7 @@ pub fn credentials(context: &Context) -> Credentials {
     Credentials { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
 }
 
-fn lock() -> MutexGuard<'static, Followed> {
+fn lock() -> MutexGuard<'static, WatchedContexts> {
     unpoisoned(WATCHED.lock())
 }
 

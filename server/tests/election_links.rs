@@ -6,7 +6,7 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_server::peers::election_links::ElectionLinks;
-use oxkeeper_zab::{HostPort, Opening, Sid};
+use oxkeeper_zab::{HostPort, InitialMessage, Sid};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -153,8 +153,11 @@ impl Fake {
 }
 
 fn opening(sid: i64, port: u16) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }] }
-        .encode(false)
+    InitialMessage {
+        sid: Sid(sid),
+        addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }],
+    }
+    .encode(false)
 }
 
 fn framed(message: &str) -> Vec<u8> {
@@ -340,8 +343,10 @@ fn peers_of_old_and_those_without_a_number_are_served() {
     // Several addresses, whatever our own configuration says.
     let several =
         [HostPort { host: "a".to_owned(), port: 1 }, HostPort { host: "b".to_owned(), port: 2 }];
-    let mut fake =
-        Fake::call(&node, &Opening { sid: Sid(3), addresses: several.to_vec() }.encode(true));
+    let mut fake = Fake::call(
+        &node,
+        &InitialMessage { sid: Sid(3), addresses: several.to_vec() }.encode(true),
+    );
     fake.0.write_all(&framed("several")).unwrap();
     until(&mut [&mut node], |nodes| nodes[0].has(3, "several"));
     // Each gets a number below zero and is called back.
@@ -492,7 +497,7 @@ fn names_are_looked_up_and_all_addresses_tried() {
     });
     node.send(1, "hello");
     let mut called = Fake::accept(&mut node, &listener);
-    let opening = Opening {
+    let opening = InitialMessage {
         sid: Sid(2),
         addresses: vec![HostPort { host: "localhost".to_owned(), port: own }],
     }

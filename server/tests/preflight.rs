@@ -40,7 +40,7 @@ fn load(name: &str, lines: &str) -> ServerConfig {
 fn problems(findings: Vec<Finding>) -> Vec<(i32, String)> {
     let bad = findings.into_iter().filter_map(|finding| match finding {
         Finding::Bad(failure) => Some((failure.exit_code, failure.message)),
-        Finding::Good(_) | Finding::Odd(_) => None,
+        Finding::Good(_) | Finding::Warning(_) => None,
     });
     bad.collect()
 }
@@ -145,7 +145,7 @@ fn each_port_in_use_is_named() {
     );
     let taken_ones = |findings: Vec<Finding>| {
         let odd = findings.into_iter().filter_map(|finding| match finding {
-            Finding::Odd(text) => text.split(" cannot be bound").next().map(str::to_owned),
+            Finding::Warning(text) => text.split(" cannot be bound").next().map(str::to_owned),
             Finding::Good(_) | Finding::Bad(_) => None,
         });
         odd.collect::<Vec<_>>()

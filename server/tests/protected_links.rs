@@ -8,7 +8,7 @@ use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_server::peers::election_links::ElectionLinks;
 use oxkeeper_server::peers::security::LinkSecurity;
-use oxkeeper_zab::{HostPort, Opening, Sid};
+use oxkeeper_zab::{HostPort, InitialMessage, Sid};
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -199,8 +199,11 @@ fn members_with_options_of_neighbouring_steps_hear_each_other() {
 }
 
 fn opening(sid: i64) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }] }
-        .encode(false)
+    InitialMessage {
+        sid: Sid(sid),
+        addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }],
+    }
+    .encode(false)
 }
 
 fn packet(status: i32, token: &[u8]) -> Vec<u8> {

@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::subject::{
     workspace,
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, Writer, op, request};
-use oxkeeper_sasl::{DigestInitiator, Initiative, Initiator, Service};
+use oxkeeper_sasl::{DigestInitiator, Initiator, InitiatorStep, Service};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
 
 /// A file among the key stores of the crate `keystore`.
@@ -150,7 +150,7 @@ pub fn token(bytes: Option<&[u8]>) -> Request {
 pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
     let mut client = DigestInitiator::new(Service::Clients, user, password, None, [7; 30]);
     let mut received = Vec::new();
-    while let Initiative::Send(answer) =
+    while let InitiatorStep::Send(answer) =
         client.step(&received).expect("the server knows the password")
     {
         connection.send(&token(Some(&answer)).frame(1));

@@ -17,7 +17,7 @@ pub use digest::{DigestAlgorithm, UnknownAlgorithm};
 pub use identity::{
     Identity, MAX_IDENTITIES, MAX_IDENTITY_BYTES, MAX_TOTAL_IDENTITY_BYTES, add_identity, user_name,
 };
-pub use mechanism::{Logins, Mechanism, MechanismStep};
+pub use mechanism::{Mechanism, MechanismFactory, MechanismStep};
 pub use permissions::Permissions;
 pub use schemes::{
     AuthOutcome, Ensemble, NameCheck, NameObserver, ProvenScheme, Sasl, SchemeOptions, Schemes,

@@ -32,7 +32,7 @@ pub trait Mechanism: Send {
 }
 
 /// The SASL mechanism of a server. Its `Debug` form shows no secret.
-pub trait Logins: fmt::Debug + Send + Sync {
+pub trait MechanismFactory: fmt::Debug + Send + Sync {
     /// Begins an exchange on a connection.
     fn begin(&self) -> Box<dyn Mechanism>;
 

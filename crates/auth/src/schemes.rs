@@ -4,7 +4,7 @@
 use crate::digest::{self, DigestAlgorithm, UnknownAlgorithm};
 use crate::identity::has_room;
 use crate::permissions::{FEW, Index};
-use crate::{Identity, Logins, SessionSecret, add_identity, address};
+use crate::{Identity, MechanismFactory, SessionSecret, add_identity, address};
 use core::fmt;
 use core::net::IpAddr;
 use oxkeeper_proto::acl::{AclEntry, AclList};
@@ -53,7 +53,7 @@ pub trait ProvenScheme: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug)]
 pub struct Sasl {
     /// The mechanism.
-    pub logins: Arc<dyn Logins>,
+    pub logins: Arc<dyn MechanismFactory>,
     /// Whether clients that fail are served, without an identity (`allowSaslFailedClients`).
     pub keeps_failed: bool,
 }

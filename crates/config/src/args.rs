@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
-use super::security_requests::{self, Wish};
+use super::security_requests::{self, SecurityRequest};
 use super::table::{self, Status};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 use super::{jvm, rows};
@@ -57,7 +57,7 @@ pub struct Request {
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
     /// Security settings found in other environment variables.
-    pub wishes: Vec<Wish>,
+    pub wishes: Vec<SecurityRequest>,
     /// The content of the zoo.cfg in `source`, if a reload has read it already.
     pub content: Option<Vec<u8>>,
 }
@@ -131,7 +131,7 @@ impl Request {
 
     /// Returns the security settings in the scripts' environment files that were not passed to the
     /// server.
-    pub(super) fn lost_wishes(&self) -> Vec<Wish> {
+    pub(super) fn lost_wishes(&self) -> Vec<SecurityRequest> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
         for file in SCRIPT_ENV_FILES
@@ -147,9 +147,9 @@ impl Request {
                 let value = text
                     .rsplit_once(&format!("-D{key}="))
                     .and_then(|(_, rest)| rest.split_whitespace().next());
-                found.extend(
-                    value.and_then(|value| Wish::of(key, value, &file.display().to_string())),
-                );
+                found.extend(value.and_then(|value| {
+                    SecurityRequest::of(key, value, &file.display().to_string())
+                }));
             }
         }
         found
@@ -253,7 +253,7 @@ pub enum Source {
     /// A zoo.cfg.
     File(PathBuf),
     /// `<port> <dataDir> [tickTime] [maxClientCnxns]`, as text.
-    Words(Vec<String>),
+    Positional(Vec<String>),
 }
 
 /// One `-Dkey=value`.
@@ -320,7 +320,7 @@ pub fn parse(
     request.source = match words.len() {
         0 => Source::Defaults,
         1 => Source::File(words.remove(0).into()),
-        2..=4 => Source::Words(words),
+        2..=4 => Source::Positional(words),
         count => return Err(usage(&format!("too many arguments ({count})"))),
     };
     Ok(Invocation::Serve(request))
@@ -509,7 +509,8 @@ mod tests {
 
     #[test]
     fn takes_the_forms_of_the_command_line() {
-        let words = |words: &[&str]| Source::Words(words.iter().map(|&word| word.into()).collect());
+        let words =
+            |words: &[&str]| Source::Positional(words.iter().map(|&word| word.into()).collect());
         for (arguments, source) in [
             (&[][..], Source::Defaults),
             (&["server"], Source::Defaults),

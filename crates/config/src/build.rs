@@ -29,7 +29,7 @@ use oxkeeper_zab::{Config, KnownConfigs, Sid};
 
 use crate::args::{Request, Source};
 use crate::key::{FromValue, Key};
-use crate::security_requests::Wish;
+use crate::security_requests::SecurityRequest;
 use crate::table::OptionRow;
 use crate::value::Value;
 use crate::{
@@ -71,7 +71,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
             initial_config = Some(Secret(loader.add_file(path, request.content.as_deref())?));
             config_file = Some(path.clone());
         }
-        Source::Words(words) => loader.add_words(words)?,
+        Source::Positional(words) => loader.add_words(words)?,
     }
     loader.judge_protections();
     // Warnings about the text of the file often explain an error, and the log has not started yet.
@@ -157,7 +157,7 @@ struct Loader {
     /// key.
     wanted_protections: Vec<(String, String)>,
     /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
-    wishes: Vec<Wish>,
+    wishes: Vec<SecurityRequest>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,
     notices: Vec<Notice>,

@@ -109,7 +109,7 @@ pub struct MemberOptions {
     /// sslQuorum and portUnification.
     pub tls: LinkTlsOptions,
     /// quorum.auth.*.
-    pub logins: LoginOptions,
+    pub logins: QuorumSaslOptions,
 }
 
 /// TLS between servers. Each field is one of [`super::table::rows`]; the certificates are
@@ -124,7 +124,7 @@ pub struct LinkTlsOptions {
 
 /// Authentication between servers. Each field is one of [`super::table::rows`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LoginOptions {
+pub struct QuorumSaslOptions {
     /// quorum.auth.enableSasl: the JAAS file is read, and servers that connect may authenticate.
     pub enabled: bool,
     /// quorum.auth.learnerRequireSasl: this server authenticates where it connects.
@@ -139,7 +139,7 @@ pub struct LoginOptions {
     pub service_principal: String,
 }
 
-impl LoginOptions {
+impl QuorumSaslOptions {
     /// Returns why these options exclude each other, in ZooKeeper's wording.
     pub(crate) fn contradiction(&self) -> Option<&'static str> {
         match self {

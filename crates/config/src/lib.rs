@@ -369,7 +369,7 @@ pub struct SecurityOptions {
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
     /// ssl.x509.clientCertId*; `None`: the subject of a certificate is its identity.
-    pub x509_alternative: Option<oxkeeper_keystore::AlternativeId>,
+    pub x509_alternative: Option<oxkeeper_keystore::SanIdentity>,
     /// authProvider.*.
     pub providers: AuthProviders,
     /// ensembleAuthName.
@@ -386,7 +386,7 @@ pub struct SecurityOptions {
     /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<security_requests::Wish>,
+    pub dropped: Vec<security_requests::SecurityRequest>,
 }
 
 impl SecurityOptions {

@@ -87,13 +87,13 @@ const APPENDICES: [Appendix; 3] = [
         introduction: "If one of these is enabled, the server exits with code 2 rather than run \
                        without the requested security setting. Those for the client port apply \
                        only if a client port accepts TLS.",
-        has: |status| matches!(status, Status::Protective(_)),
+        has: |status| matches!(status, Status::UnsupportedSecurity(_)),
     },
     Appendix {
         title: "Other unsupported options",
         introduction: "Each one that is set causes a warning at startup, and the server runs \
                        without it. Oxkeeper cannot load Java classes.",
-        has: |status| matches!(status, Status::KnownNotYet(_)),
+        has: |status| matches!(status, Status::Unsupported(_)),
     },
     Appendix {
         title: "Options without effect",
@@ -178,6 +178,8 @@ fn write_table<'a>(page: &mut String, rows: impl Iterator<Item = &'a OptionRow>)
 fn reason(status: Status) -> Option<&'static str> {
     match status {
         Status::Supported(_) | Status::EnsembleOnly(_) => None,
-        Status::KnownNotYet(why) | Status::Protective(why) | Status::Ignored(why) => Some(why),
+        Status::Unsupported(why) | Status::UnsupportedSecurity(why) | Status::Ignored(why) => {
+            Some(why)
+        }
     }
 }

@@ -87,7 +87,7 @@ use std::path::PathBuf;
 use crate::key::Key;
 use crate::table::Place::{BareProperty, File, FileOrEitherProperty, FileOrProperty};
 use crate::table::Reader::{ByKey, ByTls, Set};
-use crate::table::Status::{EnsembleOnly, Ignored, KnownNotYet, Protective, Supported};
+use crate::table::Status::{EnsembleOnly, Ignored, Supported, Unsupported, UnsupportedSecurity};
 use crate::table::{OptionRow, Protects};
 use crate::value::Kind::{
     self, Bool, Choice, Class, Host, HoursOrDuration, Int, JavaInt, List, Path, Real, Secret,

@@ -48,14 +48,14 @@ const ALIASES: [(&str, &str); 8] = [
 
 /// A requested security setting. Its value is not stored, since it may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct SecurityRequest {
     /// The option that would enforce it, or a JVM property.
     pub option: &'static str,
     /// Where it was asked for.
     pub place: String,
 }
 
-impl Wish {
+impl SecurityRequest {
     /// Returns `None` unless the value enables a security setting. The key may start with
     /// `zookeeper.`.
     pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
@@ -134,7 +134,7 @@ fn options() -> impl Iterator<Item = &'static str> {
 
 /// Returns the security settings in the variables that a JVM or an image would obey. `variable`
 /// gives their values.
-pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Wish> {
+pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<SecurityRequest> {
     let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
     let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let of_images = of_images
@@ -145,7 +145,7 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
     {
-        wishes.extend(Wish::of(rows::JAAS_FILE.name, "yes", "ALLOW_ANONYMOUS_LOGIN"));
+        wishes.extend(SecurityRequest::of(rows::JAAS_FILE.name, "yes", "ALLOW_ANONYMOUS_LOGIN"));
     }
     for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
@@ -157,13 +157,15 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<W
             .chain(["requireClientAuthScheme"])
             .find(|option| rest == Some(letters(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
-        wishes.extend(alias.or(spelled).and_then(|option| Wish::of(option, &value, &name)));
+        wishes.extend(
+            alias.or(spelled).and_then(|option| SecurityRequest::of(option, &value, &name)),
+        );
         for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
             wishes.extend(
                 setting
                     .and_then(|setting| setting.split_once('='))
-                    .and_then(|(key, text)| Wish::of(key, text, &name)),
+                    .and_then(|(key, text)| SecurityRequest::of(key, text, &name)),
             );
         }
     }

@@ -88,9 +88,9 @@ pub enum Status {
     /// Yes, on a member of an ensemble. A standalone server ignores it, as in Java.
     EnsembleOnly(Reader<Setter<MemberOptions>>),
     /// No. Setting it causes a warning with this text, and the server runs without it.
-    KnownNotYet(&'static str),
+    Unsupported(&'static str),
     /// No, and it is a security setting, so the server refuses to start with it.
-    Protective(&'static str),
+    UnsupportedSecurity(&'static str),
     /// It has no effect here, for this reason.
     Ignored(&'static str),
 }

@@ -716,7 +716,7 @@ fn every_known_option_does_what_its_status_says() {
             {
                 assert!(loaded.unwrap_err().message.contains(&name), "{name}");
             }
-            Status::Protective(_) => {
+            Status::UnsupportedSecurity(_) => {
                 // The only ones that protect nothing are timeouts.
                 if row.name.ends_with("handshakeDetectionTimeoutMillis") {
                     assert!(loaded.is_ok(), "{name}");

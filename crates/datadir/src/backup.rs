@@ -400,7 +400,7 @@ impl Backup {
         }
         shipped.finished =
             (is_followed && matches!(end, LogEnd::Clean | LogEnd::Torn { .. })).then_some(changed);
-        if let LogEnd::Damaged(reason) = end
+        if let LogEnd::Corrupt(reason) = end
             && is_followed
             && shipped.complaint.as_ref() != Some(&reason)
         {

@@ -386,7 +386,7 @@ fn replay(
         }
         let is_followed = logs.get(index + 1).is_some_and(|next| follows(restored.zxid, next.zxid));
         match scanned.end {
-            LogEnd::Damaged(reason) if !is_followed => {
+            LogEnd::Corrupt(reason) if !is_followed => {
                 let reason = format!(
                     "{} is corrupt: {reason}. The last restorable zxid is {}",
                     log.name, restored.zxid
@@ -566,7 +566,7 @@ pub fn has_data(directories: &Directories) -> Result<bool, Failure> {
 
 /// What the target of [`write()`] may contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct AllowedContent {
     /// Epoch files of a member. They stay, so that the next leader's zxids are above all that
     /// clients have seen.
     pub epochs: bool,
@@ -582,7 +582,7 @@ pub struct Found {
 pub fn write(
     restored: &mut Restored,
     to: &Directories,
-    may_hold: Found,
+    may_hold: AllowedContent,
 ) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
     check_target(&disk, to)?;

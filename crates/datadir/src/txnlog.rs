@@ -319,7 +319,7 @@ enum ChopEnd {
     /// The log does not contain the zxid, or the file is not a log.
     Missing,
     /// A record is corrupt.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// Writes a copy `<file>.chopped<zxid>` that ends with this transaction. Returns false if the log
@@ -356,7 +356,7 @@ pub fn chop(
     match end {
         ChopEnd::Found => return Ok(true),
         ChopEnd::Missing => writeln!(out, "Got exception: Failed to chop {}", log.name())?,
-        ChopEnd::Damaged(reason) => writeln!(out, "Got exception: {reason}")?,
+        ChopEnd::Corrupt(reason) => writeln!(out, "Got exception: {reason}")?,
     }
     Ok(false)
 }
@@ -382,10 +382,10 @@ fn copy_through(
         let raw = match log.next_record() {
             Ok(Some(raw)) => raw,
             Ok(None) => break,
-            Err(failure) => return Ok(ChopEnd::Damaged(failure.message)),
+            Err(failure) => return Ok(ChopEnd::Corrupt(failure.message)),
         };
         if raw.sum != raw.actual_sum() {
-            return Ok(ChopEnd::Damaged(format!(
+            return Ok(ChopEnd::Corrupt(format!(
                 "CRC doesn't match {} vs {}",
                 raw.sum as i64,
                 raw.actual_sum()
@@ -393,11 +393,11 @@ fn copy_through(
         }
         let at = match LoggedTxn::read(raw.payload) {
             Ok(logged) => Zxid(logged.header.zxid),
-            Err(error) => return Ok(ChopEnd::Damaged(error.to_string())),
+            Err(error) => return Ok(ChopEnd::Corrupt(error.to_string())),
         };
         if raw.mark != Some(END_OF_RECORD) {
             writeln!(out, "Last transaction was partial.")?;
-            return Ok(ChopEnd::Damaged("Last transaction was partial.".to_owned()));
+            return Ok(ChopEnd::Corrupt("Last transaction was partial.".to_owned()));
         }
         found |= at == zxid;
         if let Some(last) = previous.filter(|last| at.0 != last.0 + 1) {
@@ -488,7 +488,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                 "the last record, zxid {zxid}, has no end-of-record marker at offset {at}"
             ));
         }
-        LogEnd::Damaged(reason) => verdict.problem = verdict.problem.or(Some(reason)),
+        LogEnd::Corrupt(reason) => verdict.problem = verdict.problem.or(Some(reason)),
     }
     debug_assert!(
         scan.good_end == 0

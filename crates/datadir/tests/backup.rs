@@ -2,7 +2,7 @@
 //! whose logs are on another disk. The server is a tree with its files, without sockets.
 
 use oxkeeper_datadir::backup::{Backup, Pass};
-use oxkeeper_datadir::restore::{self, Found, Point, Restored};
+use oxkeeper_datadir::restore::{self, AllowedContent, Point, Restored};
 use oxkeeper_datadir::{Calendar, Failure};
 use oxkeeper_proto::records::{CreateTxn, TxnHeader};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
@@ -145,13 +145,15 @@ fn a_backup_continues_after_a_restore_and_keeps_the_old_history() {
     drop(server);
     back_up(&data, &backup);
     let mut restored = build(&backup, Point::Zxid(Zxid(30))).unwrap();
-    let refused = restore::write(&mut restored, &data, Found::default()).unwrap_err().message;
+    let refused =
+        restore::write(&mut restored, &data, AllowedContent::default()).unwrap_err().message;
     assert!(
         refused.contains("already contains data") && refused.contains("--move-aside"),
         "{refused}"
     );
     let written =
-        restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
+        restore::write(&mut restored, &data, AllowedContent { state: true, epochs: false })
+            .unwrap();
     assert_eq!(
         (written, files(&data.data)),
         (data.snapshots().join("snapshot.1e"), vec!["snapshot.1e".to_owned()])
@@ -408,7 +410,7 @@ fn a_log_disk_that_goes_away_ends_a_backup_and_a_restore_from_it() {
     assert_eq!(build(&data.data, Point::Zxid(Zxid::ZERO)).unwrap().zxid, Zxid::ZERO);
     // The lost disk is the reason for a restore.
     let mut restored = build(&backup, Point::End).unwrap();
-    restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
+    restore::write(&mut restored, &data, AllowedContent { state: true, epochs: false }).unwrap();
     assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
 }
 
@@ -419,7 +421,8 @@ fn a_restore_that_leaves_out_the_log_directory_is_refused_by_the_tool_or_the_sta
     Server::start(&data, 0).create(40);
     back_up(&data, &backup);
     let mut restored = build(&backup, Point::Zxid(Zxid(5))).unwrap();
-    let (alone, aside) = (Directories::one(&data.data), Found { state: true, epochs: false });
+    let (alone, aside) =
+        (Directories::one(&data.data), AllowedContent { state: true, epochs: false });
     let refused = restore::write(&mut restored, &alone, aside).unwrap_err().message;
     assert!(refused.contains(&format!("dataLogDir={}", data.log.display())), "{refused}");
     assert_eq!(files(&data.data), ["snapshot.0"]);
@@ -432,7 +435,7 @@ fn a_restore_that_leaves_out_the_log_directory_is_refused_by_the_tool_or_the_sta
     assert_eq!(Server::start(&moved, 0).nodes(), restored.tree.node_count());
 
     // The record has gone with it, so only the start can tell.
-    restore::write(&mut restored, &alone, Found::default()).unwrap();
+    restore::write(&mut restored, &alone, AllowedContent::default()).unwrap();
     let read = oxkeeper_store::recovery::read_opaque_body;
     let opened = Store::open_with(&RealDisk::shared(), &data, &OpenOptions::default(), read);
     assert!(opened.err().unwrap().to_string().contains("would undo it"));
@@ -449,7 +452,7 @@ fn a_restore_handles_a_separate_log_directory() {
     drop(server);
     back_up(&data, &scratch.path().join("backup"));
     let mut restored = build(&scratch.path().join("backup"), Point::Zxid(Zxid(5))).unwrap();
-    restore::write(&mut restored, &data, Found { state: true, epochs: false }).unwrap();
+    restore::write(&mut restored, &data, AllowedContent { state: true, epochs: false }).unwrap();
     assert_eq!(Server::start(&data, 0).nodes(), restored.tree.node_count());
     let set_aside = |directory: PathBuf, begin: &str| {
         fs::read_dir(directory)

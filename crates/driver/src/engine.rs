@@ -8,7 +8,7 @@ use crate::tls::{self, TlsLayer};
 use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Output, RequestBatch, SaslStep};
 use oxkeeper_net::Stream;
 use oxkeeper_net::mio::{Interest, Registry, Token};
-use oxkeeper_sasl::{Initiative, Initiator};
+use oxkeeper_sasl::{Initiator, InitiatorStep};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -468,9 +468,9 @@ impl Engine {
             }
         };
         let step = match &next {
-            Initiative::Send(token) => SaslStep::Continue(token),
-            Initiative::SendLast(token) => SaslStep::Done(Some(token)),
-            Initiative::Done => SaslStep::Done(None),
+            InitiatorStep::Send(token) => SaslStep::Continue(token),
+            InitiatorStep::SendLast(token) => SaslStep::Done(Some(token)),
+            InitiatorStep::Done => SaslStep::Done(None),
         };
         self.client.handle(now_ms, Input::Sasl(step));
     }

@@ -2,7 +2,7 @@
 
 use crate::properties::Properties;
 use oxkeeper_kerberos::{Initiator as Tickets, Kerberos, KerberosError};
-use oxkeeper_sasl::{DigestInitiator, GssInitiator, Initiative, Initiator, Service};
+use oxkeeper_sasl::{DigestInitiator, GssInitiator, Initiator, InitiatorStep, Service};
 use std::fmt;
 
 /// Who the client is, and how it proves that.
@@ -59,7 +59,7 @@ pub enum LoginError {
 }
 
 /// A step's outcome, or the reason of a failure for the log.
-pub(crate) type Step = Result<(Box<dyn Initiator>, Initiative), String>;
+pub(crate) type Step = Result<(Box<dyn Initiator>, InitiatorStep), String>;
 
 impl Login {
     pub fn new(login: &oxkeeper_sasl::Login, properties: &Properties) -> Result<Self, LoginError> {

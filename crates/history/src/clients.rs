@@ -5,7 +5,7 @@ use crate::entry::Moment;
 use crate::error::Error;
 use crate::files::{History, Source};
 use oxkeeper_proto::{SessionId, Zxid};
-use oxkeeper_store::session_notes::{Book, Client, Fact, Note};
+use oxkeeper_store::session_notes::{Client, Fact, Note, NoteIndex};
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ const MAX_CACHED: usize = 20_000;
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
 pub(crate) struct Clients {
-    book: Book,
+    book: NoteIndex,
     /// For each file of the book, the last zxid in the directory of its server.
     horizons: Vec<Zxid>,
     /// Directories whose notes cannot be read, with the reason.
@@ -56,7 +56,8 @@ impl History<'_> {
             let source = &self.source;
             // They are beside the logs, unless those were moved to another directory.
             let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
-            let (mut book, mut horizons, mut unread) = (Book::default(), Vec::new(), Vec::new());
+            let (mut book, mut horizons, mut unread) =
+                (NoteIndex::default(), Vec::new(), Vec::new());
             for directory in &source.notes {
                 let other = Source::new(directory.clone(), directory.clone());
                 let last = History::open(&other, self.budget).and_then(|other| other.last_zxid());

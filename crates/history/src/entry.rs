@@ -205,7 +205,7 @@ pub enum Cause {
     /// This log was removed after the directory was listed.
     Purged(String),
     /// A log is corrupt.
-    Damaged {
+    Corrupt {
         /// Its name.
         log: String,
         /// The place and kind of the damage.
@@ -238,7 +238,7 @@ impl fmt::Display for Gap {
                 Ok(())
             }
             Cause::Purged(log) => write!(f, "{log} was purged during the search"),
-            Cause::Damaged { log, reason } => write!(f, "{log} is corrupt: {reason}"),
+            Cause::Corrupt { log, reason } => write!(f, "{log} is corrupt: {reason}"),
             Cause::Fork(log) => write!(
                 f,
                 "{log} reuses earlier zxids, so the logs have diverged. The following entries come \

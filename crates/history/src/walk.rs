@@ -123,7 +123,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
             let window = open()?.from(offset).bytes();
             let Some(again) = self.scan(log, window)? else { return Ok(false) };
             if again.good_end <= scan.good_end && damage(&again).is_some() {
-                self.trouble.get_or_insert(Cause::Damaged { log: log.name.clone(), reason });
+                self.trouble.get_or_insert(Cause::Corrupt { log: log.name.clone(), reason });
                 break;
             }
             scan = again;
@@ -198,7 +198,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
 /// Returns what hides records at the end of a scan. An interrupted last write hides none.
 fn damage(scan: &Scan) -> Option<String> {
     match &scan.end {
-        LogEnd::Damaged(reason) => Some(reason.clone()),
+        LogEnd::Corrupt(reason) => Some(reason.clone()),
         LogEnd::Torn { records_follow: true } => {
             Some(format!("a sector is missing at offset {}; valid records follow", scan.good_end))
         }

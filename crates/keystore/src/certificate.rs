@@ -43,12 +43,12 @@ pub struct Certificate {
 /// The bytes are no X.509 certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid X.509 certificate")]
-pub struct NoCertificate;
+pub struct InvalidCertificate;
 
 impl Certificate {
     /// Reads a certificate in DER form. What follows it is left out.
-    pub fn from_der(bytes: &[u8]) -> Result<Self, NoCertificate> {
-        Self::read(bytes).map_err(|Malformed| NoCertificate)
+    pub fn from_der(bytes: &[u8]) -> Result<Self, InvalidCertificate> {
+        Self::read(bytes).map_err(|Malformed| InvalidCertificate)
     }
 
     fn read(bytes: &[u8]) -> Result<Self, Malformed> {

@@ -23,12 +23,12 @@ mod san;
 mod usage;
 
 pub use algorithm::algorithm_name;
-pub use certificate::{Certificate, NoCertificate};
+pub use certificate::{Certificate, InvalidCertificate};
 pub use error::StoreError;
 pub use key::PrivateKey;
 pub use name::is_name;
 pub use password_file::with_password_file;
-pub use san::{AlternativeId, NameKind, NoId};
+pub use san::{NameKind, SanIdentity, SanIdentityError};
 pub use usage::Usage;
 
 use der::Reader;

@@ -48,7 +48,7 @@ impl NameKind {
 
 /// Which alternative name is the identity, and which part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AlternativeId {
+pub struct SanIdentity {
     /// Only names of this kind count.
     pub kind: NameKind,
     /// Must be found in exactly one of them.
@@ -61,7 +61,7 @@ pub struct AlternativeId {
 
 /// Why a certificate has no identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoId {
+pub enum SanIdentityError {
     /// This many names match, and not one.
     #[error(
         "{0} of its subject alternative names match ssl.x509.clientCertIdSanMatchType and \
@@ -78,22 +78,22 @@ pub enum NoId {
     Unreadable,
 }
 
-impl AlternativeId {
+impl SanIdentity {
     /// Returns the identity of a certificate.
-    pub fn of(&self, certificate: &Certificate) -> Result<String, NoId> {
+    pub fn of(&self, certificate: &Certificate) -> Result<String, SanIdentityError> {
         let mut matched = Vec::new();
-        for name in self.names(certificate).map_err(|Malformed| NoId::Unreadable)? {
+        for name in self.names(certificate).map_err(|Malformed| SanIdentityError::Unreadable)? {
             // `$` matches before a final line end, so "admin\n" would pass for "admin".
             if name.contains(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}')) {
-                return Err(NoId::Unreadable);
+                return Err(SanIdentityError::Unreadable);
             }
-            if self.matching.find(&name, 0).or(Err(NoId::Unreadable))?.is_some() {
+            if self.matching.find(&name, 0).or(Err(SanIdentityError::Unreadable))?.is_some() {
                 matched.push(name);
             }
         }
-        let [name] = &matched[..] else { return Err(NoId::Matches(matched.len())) };
-        let id = self.extracting.find(name, self.group).or(Err(NoId::Unreadable))?;
-        id.filter(|id| !id.is_empty()).map(str::to_owned).ok_or(NoId::Empty)
+        let [name] = &matched[..] else { return Err(SanIdentityError::Matches(matched.len())) };
+        let id = self.extracting.find(name, self.group).or(Err(SanIdentityError::Unreadable))?;
+        id.filter(|id| !id.is_empty()).map(str::to_owned).ok_or(SanIdentityError::Empty)
     }
 
     fn names(&self, certificate: &Certificate) -> Result<Vec<String>, Malformed> {

@@ -66,7 +66,7 @@ pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<SnapshotStream
 
 /// The limits and resources of a catch-up.
 #[derive(Default)]
-pub struct Means<'a> {
+pub struct SyncResources<'a> {
     /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
     /// none.
     pub log_share: Option<f64>,
@@ -91,7 +91,7 @@ pub struct Served {
 }
 
 /// Gathers packets for the learner, and sends them in pieces.
-struct Outflow<'a> {
+struct SyncWriter<'a> {
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
     last: Zxid,
@@ -99,7 +99,7 @@ struct Outflow<'a> {
     version: Option<ZooKeeperVersion>,
 }
 
-impl Outflow<'_> {
+impl SyncWriter<'_> {
     fn packet(
         &mut self,
         kind: PacketKind,
@@ -153,11 +153,11 @@ impl Outflow<'_> {
 pub fn synchronise_within(
     store: &Mutex<Store>,
     job: &SyncJob,
-    means: Means<'_>,
+    means: SyncResources<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Served, SyncError> {
     let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
-    let mut out = Outflow { piece, send, last: Zxid::ZERO, version };
+    let mut out = SyncWriter { piece, send, last: Zxid::ZERO, version };
     let from_log = if job.must_snap { Ok(None) } else { plan_by_log(store, job, means.log_share) };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
@@ -309,7 +309,7 @@ fn send_snapshot(
     store: &Mutex<Store>,
     job: &SyncJob,
     take: Option<TakeSnapshot<'_>>,
-    out: &mut Outflow<'_>,
+    out: &mut SyncWriter<'_>,
 ) -> Result<Option<Replay>, SyncError> {
     // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
     // is sent only if the files cannot serve, since the quorum may depend on this learner.
@@ -340,7 +340,7 @@ fn send_snapshot(
     Ok(log)
 }
 
-fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut Outflow<'_>) -> Result<(), SyncError> {
+fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut SyncWriter<'_>) -> Result<(), SyncError> {
     info!("Sending the snapshot {zxid} to a learner whose last zxid is {}", job.peer_last);
     out.last = zxid;
     out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
@@ -377,7 +377,7 @@ fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
 fn send_file(
     zxid: Zxid,
     mut reader: SnapshotReader,
-    out: &mut Outflow<'_>,
+    out: &mut SyncWriter<'_>,
 ) -> Result<(), SyncError> {
     let mut scanner = BodyScanner::default();
     loop {

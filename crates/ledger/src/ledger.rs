@@ -40,7 +40,7 @@ impl LedgerError {
 
 /// The effect of a step on the running tree.
 #[derive(Debug)]
-pub enum Stepped {
+pub enum StepOutcome {
     /// The tree stays.
     Unchanged,
     /// This tree replaces it.
@@ -48,9 +48,9 @@ pub enum Stepped {
     /// A leader's history has replaced ours, and ends with this zxid. Its snapshot may be fuzzy and
     /// contain effects of transactions up to this one, so the digests in them must not be compared.
     Adopted(Zxid),
-    /// The truncation was refused, and nothing has changed. Give the core `CutRefused`. Until it
-    /// answers with [`DiskStep::Resume`] only barriers are carried out.
-    CutRefused,
+    /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
+    /// it answers with [`DiskStep::Resume`] only barriers are carried out.
+    TruncateRefused,
     /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old
     /// history counts, and nothing is carried out before [`DiskStep::AbandonSnapshot`].
     SnapshotRefused(String),
@@ -128,10 +128,10 @@ impl Ledger {
         step: DiskStep,
         received: Option<Received>,
         applied: Zxid,
-    ) -> Result<Stepped, LedgerError> {
+    ) -> Result<StepOutcome, LedgerError> {
         if let Some(awaited) = self.refuses_until {
             if step != awaited {
-                return Ok(Stepped::Unchanged);
+                return Ok(StepOutcome::Unchanged);
             }
             self.refuses_until = None;
         }
@@ -141,7 +141,7 @@ impl Ledger {
                     .epochs()
                     .set_accepted(epoch)
                     .map_err(|e| LedgerError::new(format!("cannot write acceptedEpoch: {e}")))?;
-                Ok(Stepped::Unchanged)
+                Ok(StepOutcome::Unchanged)
             }
             DiskStep::AnnounceEpoch(epoch) => {
                 // The first transaction of a later epoch follows. Any epoch may follow any zxid, so
@@ -152,18 +152,18 @@ impl Ledger {
                     .epochs()
                     .announce_current(epoch)
                     .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
-                Ok(Stepped::Unchanged)
+                Ok(StepOutcome::Unchanged)
             }
             DiskStep::CommitEpoch(epoch) => self.commit_epoch(epoch),
             DiskStep::Truncate(to) => self.truncate(to, applied),
             DiskStep::InstallSnapshot(zxid) => self.install(zxid, received),
             DiskStep::AbandonSnapshot => self.abandon(),
-            DiskStep::Barrier(_) | DiskStep::Resume => Ok(Stepped::Unchanged),
+            DiskStep::Barrier(_) | DiskStep::Resume => Ok(StepOutcome::Unchanged),
         }
     }
 
     /// Makes `epoch` the current epoch, at the end of a catch-up or before leading.
-    fn commit_epoch(&mut self, epoch: i64) -> Result<Stepped, LedgerError> {
+    fn commit_epoch(&mut self, epoch: i64) -> Result<StepOutcome, LedgerError> {
         debug_assert!(self.log().is_durable(), "durable-before-acknowledged: history, then epoch");
         debug_assert!(
             self.log()
@@ -183,7 +183,7 @@ impl Ledger {
             .epochs()
             .set_current(epoch)
             .map_err(|e| LedgerError::new(format!("cannot write currentEpoch: {e}")))?;
-        Ok(adopted.map_or(Stepped::Unchanged, Stepped::Adopted))
+        Ok(adopted.map_or(StepOutcome::Unchanged, StepOutcome::Adopted))
     }
 
     /// Checks that nobody has removed a log file while the server was running. After a restart the
@@ -225,7 +225,7 @@ impl Ledger {
     }
 
     /// Removes the transactions after `to` from the files and from the tree.
-    fn truncate(&mut self, to: Milestone, applied: Zxid) -> Result<Stepped, LedgerError> {
+    fn truncate(&mut self, to: Milestone, applied: Zxid) -> Result<StepOutcome, LedgerError> {
         let zxid = to.zxid;
         warn!("Truncating log to get in sync with the leader {zxid}");
         // An open log would continue writing at its old offset, or into a file that is removed.
@@ -234,14 +234,14 @@ impl Ledger {
         match outcome {
             Ok(()) => self.reopen_log()?,
             // The files do not reach back to this transaction, and nothing has changed.
-            Err(OpenError::Damaged(damaged)) => {
+            Err(OpenError::Corrupt(damaged)) => {
                 warn!("{damaged}");
                 self.reopen_log()?;
                 self.refuses_until = Some(DiskStep::Resume);
-                return Ok(Stepped::CutRefused);
+                return Ok(StepOutcome::TruncateRefused);
             }
             Err(_) if mutant!(FailedCutIgnored) => {
-                return self.reopen_log().map(|()| Stepped::Unchanged);
+                return self.reopen_log().map(|()| StepOutcome::Unchanged);
             }
             // Any other failure may have left the files half truncated, so the process must end.
             Err(error) => return Err(LedgerError::new(error)),
@@ -250,7 +250,7 @@ impl Ledger {
         // `truncated-everywhere`: a start applies the whole log, committed or not, so the tree may
         // contain what was just removed. Transactions cannot be undone: the tree is loaded again.
         if applied <= zxid || mutant!(TreeNotCut) {
-            return Ok(Stepped::Unchanged);
+            return Ok(StepOutcome::Unchanged);
         }
         let tree = load_tree(&self.store(), self.options.tree)?;
         if tree.last_zxid() != zxid && !mutant!(SnapshotNotCut) {
@@ -260,7 +260,7 @@ impl Ledger {
             )));
         }
         info!("Reloaded the data tree after truncation to zxid {zxid}; it was at {applied}");
-        Ok(Stepped::Replaced(Box::new(tree)))
+        Ok(StepOutcome::Replaced(Box::new(tree)))
     }
 
     /// Stages a leader's snapshot, and returns its tree. Further transactions go to a staged log.
@@ -269,7 +269,11 @@ impl Ledger {
     /// sends those next. If the snapshot replaced the old files now, a crash before they arrive
     /// would lose them. So a start ignores staged files, and the old history counts until
     /// [`Ledger::adopt`] (`staged-until-complete`).
-    fn install(&mut self, zxid: Zxid, received: Option<Received>) -> Result<Stepped, LedgerError> {
+    fn install(
+        &mut self,
+        zxid: Zxid,
+        received: Option<Received>,
+    ) -> Result<StepOutcome, LedgerError> {
         self.close_log()?;
         let failed = |e: io::Error| {
             LedgerError::new(format!("cannot install snapshot {zxid} from the leader: {e}"))
@@ -289,7 +293,7 @@ impl Ledger {
                     self.reopen_log()?;
                     (self.staged, self.refuses_until) =
                         (Some(zxid), Some(DiskStep::AbandonSnapshot));
-                    return Ok(Stepped::SnapshotRefused(failed(e).reason));
+                    return Ok(StepOutcome::SnapshotRefused(failed(e).reason));
                 }
                 Err(e) => return Err(failed(e)),
             },
@@ -309,7 +313,7 @@ impl Ledger {
         let log = self.store().staged_log(self.options.log.clone(), zxid);
         self.log = Some(log);
         self.staged = Some(zxid);
-        Ok(Stepped::Replaced(Box::new(tree)))
+        Ok(StepOutcome::Replaced(Box::new(tree)))
     }
 
     /// Makes a leader's snapshot durable and loads its tree.
@@ -324,7 +328,7 @@ impl Ledger {
         reader.finish()?;
         tree.set_last_zxid(zxid);
         // A Java leader's snapshot is fuzzy: it is written while transactions are applied. Digests
-        // can be compared again when the catch-up is complete (`Stepped::Adopted`).
+        // can be compared again when the catch-up is complete (`StepOutcome::Adopted`).
         tree.expect_digest_at(Zxid(i64::MAX), None);
         Ok(tree)
     }
@@ -360,9 +364,9 @@ impl Ledger {
 
     /// Drops the staged history after a catch-up that did not finish. The running tree came from
     /// the staged snapshot, so the old one is loaded again (`staged-until-complete`).
-    fn abandon(&mut self) -> Result<Stepped, LedgerError> {
+    fn abandon(&mut self) -> Result<StepOutcome, LedgerError> {
         if self.staged.take().is_none() {
-            return Ok(Stepped::Unchanged);
+            return Ok(StepOutcome::Unchanged);
         }
         // The staged log is removed, so it is dropped without an fsync.
         self.log = None;
@@ -381,7 +385,7 @@ impl Ledger {
             "Discarded the snapshot of an aborted sync; local data is unchanged at zxid {}",
             tree.last_zxid()
         );
-        Ok(Stepped::Replaced(Box::new(tree)))
+        Ok(StepOutcome::Replaced(Box::new(tree)))
     }
 }
 
@@ -439,12 +443,12 @@ mod tests {
         let mut ledger = Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
         let installed =
             ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST).expect("there is room");
-        assert!(matches!(installed, Stepped::Replaced(tree) if tree.last_zxid() == Zxid::ZERO));
+        assert!(matches!(installed, StepOutcome::Replaced(tree) if tree.last_zxid() == Zxid::ZERO));
         let abandoned = ledger
             .step(DiskStep::AbandonSnapshot, None, Zxid::ZERO)
             .expect("nothing has to be there");
         assert!(
-            matches!(abandoned, Stepped::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0)
+            matches!(abandoned, StepOutcome::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0)
         );
     }
 

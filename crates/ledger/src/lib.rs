@@ -20,8 +20,10 @@ mod replay;
 mod standing;
 mod stream;
 
-pub use catch_up::{MAX_LOG_BYTES, Means, Served, SyncError, TakeSnapshot, synchronise_within};
-pub use ledger::{Ledger, LedgerError, LedgerOptions, Stepped, load_tree};
+pub use catch_up::{
+    MAX_LOG_BYTES, Served, SyncError, SyncResources, TakeSnapshot, synchronise_within,
+};
+pub use ledger::{Ledger, LedgerError, LedgerOptions, StepOutcome, load_tree};
 pub use load::load;
 pub use members::{last_seen, show_members};
 pub use open::open;

@@ -38,7 +38,7 @@ pub fn open(
         match open(&foreign) {
             Ok(opened) if !opened.is_doubtful => return Ok(opened),
             Ok(_) => {}
-            Err(OpenError::Damaged(damaged)) => {
+            Err(OpenError::Corrupt(damaged)) => {
                 warn!(
                     "{} does not match the transaction log, but is used because recovery without \
                      it failed: {damaged}",

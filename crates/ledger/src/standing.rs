@@ -3,7 +3,7 @@
 
 use log::warn;
 use oxkeeper_proto::{Begins, Standing};
-use oxkeeper_store::{Damaged, StartFindings, Store};
+use oxkeeper_store::{Corrupt, StartFindings, Store};
 use oxkeeper_zab::{Durable, Sid};
 
 /// Judges the files of the member `me` (see [`oxkeeper_store::standing`]), tells the operator if
@@ -14,7 +14,7 @@ use oxkeeper_zab::{Durable, Sid};
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.
-pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Damaged> {
+pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Corrupt> {
     let (found, logged) = (store.found(), store.logged());
     let epochs =
         store.epochs().load(StartFindings { server: Some(me.0), ..found }, logged, |zxid| {

@@ -3,8 +3,8 @@
 //! tests take turns.
 
 use oxkeeper_ledger::{
-    Ledger, LedgerOptions, MAX_LOG_BYTES, Means, Served, SharedTree, SnapshotReceiver,
-    SnapshotStream, Stepped, Stop, SyncError, open, replay_to, synchronise_within, write_whole,
+    Ledger, LedgerOptions, MAX_LOG_BYTES, Served, SharedTree, SnapshotReceiver, SnapshotStream,
+    StepOutcome, Stop, SyncError, SyncResources, open, replay_to, synchronise_within, write_whole,
 };
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
@@ -112,7 +112,7 @@ impl Leader {
             tree.set_last_zxid(self.last.next());
             Ok(SnapshotStream::buffered(&mut tree))
         };
-        let means = Means {
+        let means = SyncResources {
             log_share,
             waits_for_log: false,
             take: Some(&mut take),
@@ -169,7 +169,7 @@ fn a_learner_with_clients_from_before_a_reload_gets_a_long_diff() {
     let diff = SyncPlan::Diff { after: at(3) };
     for (log_share, expected) in [(None, diff), (Some(0.33), diff), (Some(-1.0), SyncPlan::Snap)] {
         let job = SyncJob { wants_diff: true, ..job(at(3), leader.last) };
-        let means = Means { log_share, ..Means::default() };
+        let means = SyncResources { log_share, ..SyncResources::default() };
         let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
         assert_eq!(served.unwrap().plan, expected, "snapshotSizeFactor {log_share:?}");
     }
@@ -212,8 +212,12 @@ fn a_transaction_that_only_a_snapshot_has_may_be_another_one() {
         [(Mark::UNKNOWN, SyncPlan::Diff { after: at(3) }), (Mark(7), SyncPlan::Snap)]
     {
         let job = SyncJob { peer_mark, ..job(at(3), leader.last) };
-        let means =
-            Means { log_share: None, waits_for_log: false, take: None, snapshot_objection: None };
+        let means = SyncResources {
+            log_share: None,
+            waits_for_log: false,
+            take: None,
+            snapshot_objection: None,
+        };
         let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
         assert_eq!(served.unwrap(), Served { plan: expected, last: leader.last }, "{peer_mark:?}");
     }
@@ -281,7 +285,7 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
         b"ZKSN, and of somebody else\0\0\0\x01/",
     );
     let (mut sent, mut take) = (0, |_| Err(std::io::Error::other("the tree lags")));
-    let means = Means { take: Some(&mut take), ..Means::default() };
+    let means = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, ..job(Zxid::ZERO, leader.last) };
     let served = synchronise_within(&leader.store, &job, means, &mut |piece| {
         sent += piece.len();
@@ -295,7 +299,7 @@ fn a_learner_gets_what_the_leader_has_whatever_became_of_its_files() {
 fn a_tree_that_may_hold_uncommitted_transactions_is_not_streamed() {
     let leader = Leader::new(40, 100);
     let mut take = |_| panic!("the learner could not truncate this snapshot");
-    let means = Means { take: Some(&mut take), ..Means::default() };
+    let means = SyncResources { take: Some(&mut take), ..SyncResources::default() };
     let job = SyncJob { must_snap: true, is_tree_committed: false, ..job(Zxid::ZERO, leader.last) };
     let served = synchronise_within(&leader.store, &job, means, &mut |_| Ok(()));
     assert_eq!(served.unwrap(), Served { plan: SyncPlan::Snap, last: leader.last });
@@ -309,7 +313,7 @@ fn a_log_that_is_still_being_written_is_waited_for() {
     for peer_last in [Zxid::ZERO, at(5)] {
         let job = job(peer_last, later);
         let mut take = |_| panic!("a snapshot costs more than patience");
-        let means = Means {
+        let means = SyncResources {
             log_share: None,
             waits_for_log: true,
             take: Some(&mut take),
@@ -335,16 +339,16 @@ fn a_snapshot_that_cannot_be_read_costs_the_link_and_not_the_member() {
     let refused = ledger
         .step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last)
         .expect("nothing is in doubt");
-    assert!(matches!(refused, Stepped::SnapshotRefused(_)));
+    assert!(matches!(refused, StepOutcome::SnapshotRefused(_)));
     // What was to follow is passed over, until the core has given it up.
     assert!(ledger.is_refusing());
     assert!(matches!(
         ledger.step(DiskStep::CommitEpoch(7), None, leader.last),
-        Ok(Stepped::Unchanged)
+        Ok(StepOutcome::Unchanged)
     ));
     let given_up =
         ledger.step(DiskStep::AbandonSnapshot, None, leader.last).expect("nothing is in doubt");
-    assert!(matches!(given_up, Stepped::Replaced(tree) if tree.last_zxid() == leader.last));
+    assert!(matches!(given_up, StepOutcome::Replaced(tree) if tree.last_zxid() == leader.last));
     assert!(!ledger.is_refusing());
     ledger.append(&[txn(leader.last.next(), 0)]).expect("the old history goes on");
     ledger.sync().expect("syncs");

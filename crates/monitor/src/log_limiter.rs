@@ -7,9 +7,9 @@ use std::time::Instant;
 
 /// Allows one line a minute. Each warning has its own, as a `static` beside it.
 #[derive(Debug, Default)]
-pub struct Seldom(Mutex<LogLimiter<60_000>>);
+pub struct SharedLogLimiter(Mutex<LogLimiter<60_000>>);
 
-impl Seldom {
+impl SharedLogLimiter {
     /// Returns one that allows the next line.
     #[must_use]
     pub const fn new() -> Self {

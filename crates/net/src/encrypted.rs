@@ -17,7 +17,7 @@ const RECORD_DATA: usize = 16_384;
 const KEPT_CAPACITY: usize = 512;
 
 /// Encrypts what a connection sends, and decrypts what it receives.
-pub trait Protection: Send {
+pub trait RecordLayer: Send {
     /// Decrypts the complete records in place, and moves their data to the beginning.
     ///
     /// # Errors
@@ -34,7 +34,7 @@ pub trait Protection: Send {
     fn seal_end(&mut self, records: &mut Vec<u8>);
 }
 
-/// What [`Protection::open`] has found.
+/// What [`RecordLayer::open`] has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Opened {
     /// Bytes of data, now at the beginning.
@@ -45,8 +45,8 @@ pub struct Opened {
     pub has_ended: bool,
 }
 
-pub(crate) struct Protected {
-    protection: Box<dyn Protection>,
+pub(crate) struct Encrypted {
+    protection: Box<dyn RecordLayer>,
     /// Received bytes of an incomplete record.
     incomplete: Vec<u8>,
     /// Decrypted bytes for which a caller had no room.
@@ -60,14 +60,14 @@ pub(crate) struct Protected {
     has_ended: bool,
 }
 
-impl fmt::Debug for Protected {
+impl fmt::Debug for Encrypted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Protected").field("has_ended", &self.has_ended).finish_non_exhaustive()
     }
 }
 
-impl Protected {
-    pub fn new(protection: Box<dyn Protection>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
+impl Encrypted {
+    pub fn new(protection: Box<dyn RecordLayer>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
         Self {
             protection,
             incomplete,
@@ -237,7 +237,7 @@ mod tests {
     /// Puts a `|` behind the data of each record.
     struct Marking;
 
-    impl Protection for Marking {
+    impl RecordLayer for Marking {
         fn open(&mut self, _bytes: &mut [u8]) -> io::Result<Opened> {
             unreachable!("nothing is read")
         }
@@ -254,7 +254,7 @@ mod tests {
     fn slices_fill_whole_records_and_only_the_unsent_rest_is_kept() {
         let parts = [vec![1; 24], vec![2; 40_000], vec![3; 68], vec![4; 9_100]];
         let slices = parts.each_ref().map(|part| IoSlice::new(part));
-        let mut protected = Protected::new(Box::new(Marking), Vec::new(), Vec::new());
+        let mut protected = Encrypted::new(Box::new(Marking), Vec::new(), Vec::new());
         let mut sent = vec![0; 49_000];
         assert!(protected.write(&mut &mut sent[..], &slices).is_err(), "the socket is full");
         assert_eq!((protected.sealed_bytes(), protected.sealed.capacity()), (196, 196));

@@ -13,7 +13,7 @@ mod stream;
 mod write;
 
 pub use descriptors::{DescriptorSupply, end_input, peek, reserve_descriptors};
-pub use encrypted::{Opened, Protection};
+pub use encrypted::{Opened, RecordLayer};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
 pub use queue::{Full, Queue, Wakeup};

@@ -1,6 +1,6 @@
 //! A nonblocking connection, with an optional TLS layer between the socket and the caller.
 
-use crate::encrypted::{Protected, Protection};
+use crate::encrypted::{Encrypted, RecordLayer};
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
 use oxkeeper_kernel::sockets::{SEND_FLAGS, limit_backoff, limit_unacknowledged};
@@ -55,7 +55,7 @@ impl Write for Socket {
 enum Stage {
     Plain,
     /// In a box, so that a plain stream stays small.
-    Protected(Box<Protected>),
+    Encrypted(Box<Encrypted>),
 }
 
 impl Stream {
@@ -68,19 +68,19 @@ impl Stream {
     #[must_use]
     pub fn protect(
         self,
-        protection: Box<dyn Protection>,
+        protection: Box<dyn RecordLayer>,
         received: Vec<u8>,
         incomplete: Vec<u8>,
     ) -> Self {
         Self {
-            stage: Stage::Protected(Box::new(Protected::new(protection, received, incomplete))),
+            stage: Stage::Encrypted(Box::new(Encrypted::new(protection, received, incomplete))),
             ..self
         }
     }
 
     /// Whether the connection is encrypted.
     pub fn is_protected(&self) -> bool {
-        matches!(self.stage, Stage::Protected(_))
+        matches!(self.stage, Stage::Encrypted(_))
     }
 
     /// Whether there is something to read that causes no event, after a read that was short or
@@ -89,7 +89,7 @@ impl Stream {
     pub fn has_more(&self) -> bool {
         match &self.stage {
             Stage::Plain => false,
-            Stage::Protected(protected) => protected.has_more(),
+            Stage::Encrypted(protected) => protected.has_more(),
         }
     }
 
@@ -97,14 +97,14 @@ impl Stream {
     pub fn sealed_bytes(&self) -> usize {
         match &self.stage {
             Stage::Plain => 0,
-            Stage::Protected(protected) => protected.sealed_bytes(),
+            Stage::Encrypted(protected) => protected.sealed_bytes(),
         }
     }
 
     /// Tells the peer of an encrypted connection that nothing more will be sent. Without it a peer
     /// may suspect that somebody else has cut the connection. Costs a plain one nothing.
     pub fn end(&mut self) {
-        if let Stage::Protected(protected) = &mut self.stage {
+        if let Stage::Encrypted(protected) = &mut self.stage {
             protected.end(&mut self.socket);
         }
     }
@@ -189,7 +189,7 @@ impl Read for Stream {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.read(into),
-            Stage::Protected(protected) => protected.read(&mut self.socket, into),
+            Stage::Encrypted(protected) => protected.read(&mut self.socket, into),
         }
     }
 }
@@ -199,7 +199,7 @@ impl Write for Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.write(bytes),
-            Stage::Protected(protected) => {
+            Stage::Encrypted(protected) => {
                 protected.write(&mut self.socket, &[IoSlice::new(bytes)])
             }
         }
@@ -208,7 +208,7 @@ impl Write for Stream {
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match &mut self.stage {
             Stage::Plain => self.socket.write_vectored(slices),
-            Stage::Protected(protected) => protected.write(&mut self.socket, slices),
+            Stage::Encrypted(protected) => protected.write(&mut self.socket, slices),
         }
     }
 

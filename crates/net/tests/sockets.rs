@@ -2,8 +2,8 @@
 
 use mio::{Events, Interest, Poll, Token};
 use oxkeeper_net::{
-    ConnectionLimits, FlushOutcome, Full, Listener, Opened, Prefix, Protection, Queue, ReadBuffer,
-    ReadOutcome, Refusal, Stream, Wakeup, WriteBuffer, mio,
+    ConnectionLimits, FlushOutcome, Full, Listener, Opened, Prefix, Queue, ReadBuffer, ReadOutcome,
+    RecordLayer, Refusal, Stream, Wakeup, WriteBuffer, mio,
 };
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
@@ -440,7 +440,7 @@ fn a_parked_thread_is_woken() {
 /// end the stream.
 struct Turned;
 
-impl Protection for Turned {
+impl RecordLayer for Turned {
     fn open(&mut self, bytes: &mut [u8]) -> std::io::Result<Opened> {
         let (mut at, mut data) = (0, 0);
         while let Some(length) =

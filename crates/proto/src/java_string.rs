@@ -60,7 +60,7 @@ enum Step {
     /// A malformed sequence, and its length.
     Malformed(usize),
     /// An incomplete sequence that reaches to the end.
-    CutOff,
+    Truncated,
 }
 
 fn decode_malformed(bytes: &[u8]) -> String {
@@ -76,7 +76,7 @@ fn decode_malformed(bytes: &[u8]) -> String {
                 out.push(char::REPLACEMENT_CHARACTER);
                 rest = &rest[taken..];
             }
-            Step::CutOff => {
+            Step::Truncated => {
                 out.push(char::REPLACEMENT_CHARACTER);
                 break;
             }
@@ -108,7 +108,7 @@ fn step(bytes: &[u8]) -> Step {
     match first {
         0x00..=0x7f => Step::Character(char::from(first), 1),
         0xc2..=0xdf => match bytes.get(1) {
-            None => Step::CutOff,
+            None => Step::Truncated,
             Some(second) if is_continuation(*second) => character(bytes, 2),
             Some(_) => Step::Malformed(1),
         },
@@ -116,7 +116,7 @@ fn step(bytes: &[u8]) -> Step {
             (Some(second), _) if second_of_three_is_wrong(first, *second) => Step::Malformed(1),
             (Some(_), Some(third)) if is_continuation(*third) => character(bytes, 3),
             (Some(_), Some(_)) => Step::Malformed(2),
-            _ => Step::CutOff,
+            _ => Step::Truncated,
         },
         0xf0..=0xf7 => match (bytes.get(1), bytes.get(2), bytes.get(3)) {
             _ if first > 0xf4 => Step::Malformed(1),
@@ -124,7 +124,7 @@ fn step(bytes: &[u8]) -> Step {
             (_, Some(third), _) if !is_continuation(*third) => Step::Malformed(2),
             (_, _, Some(fourth)) if is_continuation(*fourth) => character(bytes, 4),
             (_, _, Some(_)) => Step::Malformed(3),
-            _ => Step::CutOff,
+            _ => Step::Truncated,
         },
         _ => Step::Malformed(1),
     }

@@ -58,12 +58,12 @@ pub struct Offer {
     /// The flags.
     pub features: Features,
     /// Why some flags are missing.
-    pub hindrance: Option<Hindrance>,
+    pub hindrance: Option<Restriction>,
 }
 
 /// Why flags are not offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hindrance {
+pub enum Restriction {
     /// The option is off, so there are none.
     Disabled,
     /// The tree has a znode at [`FLAGS_PATH`], so there are none.
@@ -90,14 +90,14 @@ impl Dialect {
     /// on offer.
     pub fn offer(&self, tree: &Tree) -> Offer {
         let (features, hindrance) = if !self.is_enabled {
-            (Features::NONE, Some(Hindrance::Disabled))
+            (Features::NONE, Some(Restriction::Disabled))
         } else if has_real_flags(tree) {
-            (Features::NONE, Some(Hindrance::RealNode))
+            (Features::NONE, Some(Restriction::RealNode))
         } else {
             let features = self.under_leader();
             let hindrance = match self.of_leader() {
-                None => Some(Hindrance::NoLeader),
-                Some(_) => (features != Features::ALL).then_some(Hindrance::Leader),
+                None => Some(Restriction::NoLeader),
+                Some(_) => (features != Features::ALL).then_some(Restriction::Leader),
             };
             (features, hindrance)
         };

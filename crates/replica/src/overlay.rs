@@ -10,7 +10,7 @@ use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
-use oxkeeper_tree::{ChildKey, Known, Near, NodeDigest, NodeId, Plan, Tree};
+use oxkeeper_tree::{ChildKey, Known, NodeDigest, NodeId, ParentCache, Plan, Tree};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -210,7 +210,7 @@ pub struct Overlay {
     /// bytes that its budget regains.
     pub freed: Vec<(SessionId, usize)>,
     /// The parent of the node that was taken from the tree last.
-    near: RefCell<Near>,
+    near: RefCell<ParentCache>,
 }
 
 /// Number of chains at the beginning.
@@ -310,7 +310,7 @@ impl Overlay {
         &self,
         tree: &Tree,
         path: &str,
-        find: impl Fn(&Tree, &str, &mut Near) -> Option<NodeId>,
+        find: impl Fn(&Tree, &str, &mut ParentCache) -> Option<NodeId>,
     ) -> Option<Record> {
         if let Some(change) = self.find_path(path) {
             return self.record(change);

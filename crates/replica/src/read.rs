@@ -21,7 +21,7 @@ use oxkeeper_proto::{
     ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
 };
 use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
-use oxkeeper_tree::{Near, Node, Tree};
+use oxkeeper_tree::{Node, ParentCache, Tree};
 use std::cell::RefCell;
 
 /// The watches of the connection's front.
@@ -58,7 +58,7 @@ pub struct Reading<'a> {
     /// Receiver of metrics.
     pub meter: &'a mut dyn Meter,
     /// The parent of the node that was read last.
-    pub near: &'a RefCell<Near>,
+    pub near: &'a RefCell<ParentCache>,
     /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
     pub gaps: &'a mut Vec<Gap>,
     /// The limit that the reply has exceeded.

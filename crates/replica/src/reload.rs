@@ -51,7 +51,7 @@ pub enum Busy {
 /// The longest reload pause that a session tolerates. The minimum over all sessions limits the
 /// reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Tolerance {
+pub struct PauseLimit {
     /// From the moment at which its connection is no longer read until the new process serves with
     /// a leader, milliseconds.
     pub pause_ms: u64,

@@ -6,7 +6,7 @@
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
 use oxkeeper_proto::{SessionId, mutant};
-use oxkeeper_zab::lease::Whereabouts;
+use oxkeeper_zab::lease::SessionLocation;
 use oxkeeper_zab::{LinkId, Sid};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -25,12 +25,12 @@ pub enum Owner {
 /// Recently closed global sessions. A leader assumes that an unknown session is local to a learner,
 /// and would otherwise accept delayed requests of a closed one.
 #[derive(Default)]
-pub struct Ended {
+pub struct RecentlyClosed {
     known: HashSet<SessionId>,
     in_order: VecDeque<SessionId>,
 }
 
-impl Ended {
+impl RecentlyClosed {
     /// More sessions than can end before the link of a silent learner times out.
     const MAX_ENTRIES: usize = 1 << 16;
 
@@ -89,7 +89,7 @@ pub struct Session {
     pub has_left: bool,
     /// The servers to which its client may be connected. Expiry waits while one of them is
     /// unreachable and may still hold a lease.
-    pub whereabouts: Whereabouts,
+    pub whereabouts: SessionLocation,
 }
 
 impl Session {
@@ -130,7 +130,7 @@ impl SessionTracker {
     /// Adds a session, or replaces it.
     pub fn open(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32, owner: Option<Owner>) {
         let deadline = self.on_own_clock(self.deadline(now_ms, timeout_ms));
-        let mut whereabouts = Whereabouts::default();
+        let mut whereabouts = SessionLocation::default();
         whereabouts.heard(now_ms, timeout_ms.unsigned_abs().into(), None);
         let session = Session {
             timeout_ms,

@@ -762,7 +762,7 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
     world.frame(slot, &set(4, "/a", b"no", -1));
     world.apply();
     assert_eq!(world.replies(slot), [(4, 2, system)]);
-    world.handle(Input::SpaceIsBack);
+    world.handle(Input::DiskSpaceAvailable);
     world.frame(slot, &set(5, "/a", b"yes", 0));
     world.sync();
     // The zxid of the refused write is used again.

@@ -20,7 +20,7 @@ use oxkeeper_replica::reload::{
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ fn state_of_the_vectors() -> State {
     State {
         stopped_ms: 90_000,
         server: 2,
-        serving: Serving::Member(Tenure {
+        serving: Serving::Member(ServingState {
             epoch: 4,
             confirmed_ms: 89_950,
             base_ms: 89_920,
@@ -136,7 +136,7 @@ fn output_that_connections_share_is_transferred_once_and_stays_shared() {
 #[test]
 fn damaged_bytes_are_refused_or_are_the_only_encoding_of_another_state() {
     for length in 0..VERSION_2.len() {
-        let expected = if length < 8 { FormatError::Foreign } else { FormatError::Truncated };
+        let expected = if length < 8 { FormatError::BadMagic } else { FormatError::Truncated };
         assert_eq!(State::decode(&VERSION_2[..length]), Err(expected), "{length} bytes");
     }
     assert_eq!(State::decode(&[VERSION_2, &[0]].concat()), Err(FormatError::Invalid("end")));

@@ -3,7 +3,7 @@
 
 use crate::Users;
 use crate::mechanism::{DIGEST, KERBEROS, is_of_gssapi};
-use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
+use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
@@ -230,21 +230,21 @@ impl DigestInitiator {
 }
 
 impl Initiator for DigestInitiator {
-    fn step(&mut self, token: &[u8]) -> Result<Initiative, Refusal> {
+    fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Start => {
                 self.state = State::Challenged;
-                Ok(Initiative::Send(Vec::new()))
+                Ok(InitiatorStep::Send(Vec::new()))
             }
             State::Challenged => {
                 let (answer, expected) = self.answer(token)?;
                 self.state = State::Answered(expected);
-                Ok(Initiative::Send(answer))
+                Ok(InitiatorStep::Send(answer))
             }
             State::Answered(expected) => {
                 let proof = Directives::parse(token)?.proof.unwrap_or_default();
                 if bool::from(proof.ct_eq(expected.as_bytes())) {
-                    Ok(Initiative::Done)
+                    Ok(InitiatorStep::Done)
                 } else {
                     Err(Refusal::UnprovenServer)
                 }

@@ -2,7 +2,7 @@
 //! security layer. Only "no protection" is supported.
 
 use crate::mechanism::{DIGEST, KERBEROS};
-use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
+use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 
 /// The layer "no protection", the only one that we offer and choose.
 const NO_LAYER: u8 = 1;
@@ -122,7 +122,7 @@ impl GssInitiator {
 }
 
 impl Initiator for GssInitiator {
-    fn step(&mut self, token: &[u8]) -> Result<Initiative, Refusal> {
+    fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
             // The challenge of a server that has ignored our token.
             State::Context if token.starts_with(b"realm=") => {
@@ -131,7 +131,7 @@ impl Initiator for GssInitiator {
             State::Context => {
                 let step = self.context.step(token)?;
                 self.state = if step.is_open { State::Layers } else { State::Context };
-                Ok(Initiative::Send(step.token.unwrap_or_default()))
+                Ok(InitiatorStep::Send(step.token.unwrap_or_default()))
             }
             State::Layers | State::Opened => {
                 let offer = self.context.unwrap(token)?;
@@ -141,7 +141,7 @@ impl Initiator for GssInitiator {
                     ));
                 }
                 // An empty authorization id stands for the authentication id.
-                self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(Initiative::SendLast)
+                self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(InitiatorStep::SendLast)
             }
             State::Over => Err(Refusal::Malformed("the SASL exchange has already finished")),
         }

@@ -21,7 +21,7 @@ pub use client::ClientLogin;
 pub use digest::{DigestAcceptor, DigestInitiator, Service};
 pub use gss::{GssAcceptor, GssContext, GssInitiator, GssStep};
 pub use jaas::{Found, JaasError, JaasFile, LoginModule, Place};
-pub use mechanism::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
+pub use mechanism::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 pub use principal::{NameError, PrincipalRules, RulesError, Unmapped};
 pub use quorum::{MAGIC, Members, Progress, QuorumAcceptor, QuorumError, QuorumInitiator};
 pub use schemes::{SaslScheme, X509Scheme};

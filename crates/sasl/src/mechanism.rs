@@ -30,12 +30,12 @@ pub struct Authenticated {
 /// The side that dials and proves who it is.
 pub trait Initiator: Send {
     /// Takes the peer's token; the first call has an empty one. May wait for a KDC.
-    fn step(&mut self, token: &[u8]) -> Result<Initiative, Refusal>;
+    fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal>;
 }
 
 /// What an initiator does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Initiative {
+pub enum InitiatorStep {
     /// Send this token, and wait for the next one.
     Send(Vec<u8>),
     /// Send this last token. The peer is authenticated, and only its confirmation is outstanding.

@@ -4,7 +4,7 @@
 //! A packet has a magic number, a status and a length-prefixed token. On election connections, the
 //! initial message precedes this exchange.
 
-use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
+use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 
 /// The magic number of every packet. No other message between servers begins with it.
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
@@ -196,7 +196,7 @@ impl QuorumInitiator {
                 SUCCESS if self.is_proven => return Ok(Progress::LoggedIn(None)),
                 SUCCESS => {
                     return match self.initiator.step(&token).map_err(QuorumError::Refused)? {
-                        Initiative::Done => Ok(Progress::LoggedIn(None)),
+                        InitiatorStep::Done => Ok(Progress::LoggedIn(None)),
                         _ => Err(QuorumError::Refused(Refusal::UnprovenServer)),
                     };
                 }
@@ -212,13 +212,13 @@ impl QuorumInitiator {
 
     fn step(&mut self, token: &[u8], unsent: &mut Vec<u8>) -> Result<(), QuorumError> {
         let token = match self.initiator.step(token).map_err(QuorumError::Refused)? {
-            Initiative::Send(token) => token,
-            Initiative::SendLast(token) => {
+            InitiatorStep::Send(token) => token,
+            InitiatorStep::SendLast(token) => {
                 self.is_proven = true;
                 token
             }
             // The server's confirmation is outstanding, and it only answers when it gets a packet.
-            Initiative::Done => {
+            InitiatorStep::Done => {
                 self.is_proven = true;
                 Vec::new()
             }

@@ -3,7 +3,7 @@
 
 use crate::principal::{NameError, Principal, PrincipalRules};
 use oxkeeper_auth::{Identity, ProvenScheme};
-use oxkeeper_keystore::{AlternativeId, Certificate, NoId};
+use oxkeeper_keystore::{Certificate, SanIdentity, SanIdentityError};
 
 /// Scheme `sasl`.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub struct X509Scheme {
     /// The value of `X509AuthenticationProvider.superUser`.
     pub super_user: Option<String>,
     /// Set if an alternative name is the id.
-    pub alternative: Option<AlternativeId>,
+    pub alternative: Option<SanIdentity>,
 }
 
 impl X509Scheme {
@@ -60,7 +60,7 @@ impl X509Scheme {
     ///
     /// A certificate without the alternative name has none. Falling back to its subject would let
     /// in those whom the pattern is to keep out, and a subject could equal somebody else's id.
-    pub fn id(&self, certificate: &Certificate) -> Result<String, NoId> {
+    pub fn id(&self, certificate: &Certificate) -> Result<String, SanIdentityError> {
         match &self.alternative {
             Some(alternative) => alternative.of(certificate),
             None => Ok(certificate.subject()),

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_sasl::{
-    Acceptor, DigestAcceptor, DigestInitiator, Initiative, Initiator, JaasFile, Login, NameError,
-    PrincipalRules, SaslScheme, Service, Unmapped, Verdict,
+    Acceptor, DigestAcceptor, DigestInitiator, Initiator, InitiatorStep, JaasFile, Login,
+    NameError, PrincipalRules, SaslScheme, Service, Unmapped, Verdict,
 };
 use std::sync::Arc;
 
@@ -124,13 +124,13 @@ fn digest_logins_are_those_of_the_jdk() {
                 authzid.as_deref(),
                 random(cnonce),
             );
-            assert_eq!(client.step(b""), Ok(Initiative::Send(Vec::new())));
+            assert_eq!(client.step(b""), Ok(InitiatorStep::Send(Vec::new())));
             assert_eq!(
                 client.step(challenge.as_bytes()),
-                Ok(Initiative::Send(response.clone().into())),
+                Ok(InitiatorStep::Send(response.clone().into())),
                 "{response}"
             );
-            assert_eq!(client.step(expected.as_bytes()), Ok(Initiative::Done));
+            assert_eq!(client.step(expected.as_bytes()), Ok(InitiatorStep::Done));
             answered += 1;
         }
     }

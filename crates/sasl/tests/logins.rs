@@ -3,7 +3,7 @@
 use oxkeeper_auth::{Identity, Mechanism, MechanismStep};
 use oxkeeper_sasl::{
     Acceptor, ClientLogin, DigestAcceptor, DigestInitiator, GssAcceptor, GssContext, GssInitiator,
-    GssStep, Initiative, Initiator, JaasFile, Login, Members, PrincipalRules, Progress,
+    GssStep, Initiator, InitiatorStep, JaasFile, Login, Members, PrincipalRules, Progress,
     QuorumAcceptor, QuorumError, QuorumInitiator, Refusal, SaslScheme, Service, Unmapped, Users,
     Verdict, X509Scheme,
 };
@@ -315,8 +315,8 @@ fn kerberos_clients_log_in_with_and_without_asking_who_the_server_is() {
         let mut token = Vec::new();
         let who = loop {
             let answer = match client.step(&token).unwrap() {
-                Initiative::Send(answer) | Initiative::SendLast(answer) => answer,
-                Initiative::Done => panic!("the client has the last word"),
+                InitiatorStep::Send(answer) | InitiatorStep::SendLast(answer) => answer,
+                InitiatorStep::Done => panic!("the client has the last word"),
             };
             match server.step(&answer).unwrap() {
                 Verdict::Continue(next) => token = next,
@@ -418,7 +418,7 @@ fn a_client_takes_no_layer_that_wraps_what_follows() {
         let choice = client.step(&[&b"wrapped"[..], &[offer, 1, 0, 0]].concat());
         assert_eq!(
             choice.ok(),
-            expected.then(|| Initiative::SendLast(b"wrapped\x01\0\0\0".to_vec())),
+            expected.then(|| InitiatorStep::SendLast(b"wrapped\x01\0\0\0".to_vec())),
             "{offer}"
         );
     }
@@ -539,7 +539,7 @@ fn packets_are_javas() {
     client.step(b"").unwrap();
     let challenge =
         format!("realm=\"zk-quorum-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
-    let Ok(Initiative::Send(response)) = client.step(challenge.as_bytes()) else {
+    let Ok(InitiatorStep::Send(response)) = client.step(challenge.as_bytes()) else {
         panic!("no response")
     };
     assert_eq!(response.len(), 0x127);
@@ -631,7 +631,7 @@ fn damaged_tokens_and_packets_log_nobody_in() {
         let mut client = DigestInitiator::new(Service::Clients, "bob", "x", None, [0; 30]);
         client.step(b"").unwrap();
         let _ = client.step(&challenge);
-        assert_ne!(client.step(&challenge), Ok(Initiative::Done));
+        assert_ne!(client.step(&challenge), Ok(InitiatorStep::Done));
     }
     assert!(refused > 1000 && waiting > 500, "{refused} {waiting}");
 }

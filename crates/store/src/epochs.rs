@@ -12,7 +12,7 @@ use crate::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
 use crate::log_directory::LogDirectory;
 use crate::names;
-use crate::recovery::Damaged;
+use crate::recovery::Corrupt;
 use crate::standing::{EpochNumbers, Judgement, Record, StartFindings, judge};
 use crate::store::Logged;
 use oxkeeper_base::unpoisoned;
@@ -110,7 +110,7 @@ impl EpochFiles {
         mut found: StartFindings,
         logged: &Logged,
         mark_at: impl FnOnce(Zxid) -> Mark,
-    ) -> Result<Epochs, Damaged> {
+    ) -> Result<Epochs, Corrupt> {
         let _changing = self.lock();
         let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
         *self.known() = files;
@@ -234,7 +234,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the directory once had more transactions than now, or the record cannot be written.
-    pub fn load_alone(&self, found: StartFindings, logged: &Logged) -> Result<(), Damaged> {
+    pub fn load_alone(&self, found: StartFindings, logged: &Logged) -> Result<(), Corrupt> {
         let _changing = self.lock();
         let record = self.record_or_files();
 
@@ -244,7 +244,7 @@ impl EpochFiles {
             return Err(mismatch.for_start());
         }
         if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
-            return Err(Damaged {
+            return Err(Corrupt {
                 reason: format!(
                     "Snapshot {zxid} is incomplete, and an older snapshot with the transaction \
                      logs only reaches zxid {}.",
@@ -263,7 +263,7 @@ impl EpochFiles {
             let reached = record
                 .last_committed
                 .map_or(Zxid::new(epoch as u32, 0), |committed| committed.zxid);
-            return Err(Damaged {
+            return Err(Corrupt {
                 reason: format!(
                     "Committed transactions are missing: the data ends at zxid {}, but had reached \
                      {reached} according to {}.",
@@ -277,7 +277,7 @@ impl EpochFiles {
             });
         }
         if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
-            return Err(Damaged {
+            return Err(Corrupt {
                 reason: format!(
                     "The transaction log with zxid {zxid} is missing, but later logs exist."
                 ),
@@ -377,7 +377,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn announced(&self) -> Result<Option<i64>, Damaged> {
+    pub fn announced(&self) -> Result<Option<i64>, Corrupt> {
         self.read(CURRENT_TEMPORARY)
     }
 
@@ -536,7 +536,7 @@ impl EpochFiles {
         }
     }
 
-    fn read(&self, name: &str) -> Result<Option<i64>, Damaged> {
+    fn read(&self, name: &str) -> Result<Option<i64>, Corrupt> {
         let bytes = match self.disk.read(&self.directory.join(name)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -591,8 +591,8 @@ impl EpochFiles {
         write_atomically(&self.disk, &self.directory, names::EPOCHS, record.to_text().as_bytes())
     }
 
-    fn write_failed(&self, what: &str, error: &io::Error) -> Damaged {
-        Damaged {
+    fn write_failed(&self, what: &str, error: &io::Error) -> Corrupt {
+        Corrupt {
             reason: format!("{what} cannot be written: {error} (in {}).", self.directory.display()),
             remedy:
                 "Make sure that the directory is writable and has free space, then restart the \
@@ -601,8 +601,8 @@ impl EpochFiles {
         }
     }
 
-    fn damaged(&self, reason: String) -> Damaged {
-        Damaged {
+    fn damaged(&self, reason: String) -> Corrupt {
+        Corrupt {
             reason: format!("{reason} (in {}).", self.directory.display()),
             remedy:
                 "If the other servers have a quorum: move this version-2 directory aside, keep it, \

@@ -37,7 +37,7 @@ mod write_back;
 
 pub use disk::{Disk, DiskFile, DiskRef, FileRef, RealDisk};
 pub use epochs::{EpochFiles, Epochs, begin_as_new_member};
-pub use recovery::{Damaged, OpenError, OpenOptions};
+pub use recovery::{Corrupt, OpenError, OpenOptions};
 pub use standing::StartFindings;
 pub use store::{Directories, Logged, Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};

@@ -19,7 +19,7 @@ use crate::epochs::EpochFiles;
 use crate::log_bytes::LogFile;
 use crate::log_format::{scan_bytes, time_of};
 use crate::names;
-use crate::recovery::Damaged;
+use crate::recovery::Corrupt;
 use crate::standing::checksum;
 use crate::store::Directories;
 use oxkeeper_proto::zxid::Zxid;
@@ -179,7 +179,7 @@ impl fmt::Display for Mismatch {
 
 impl Mismatch {
     /// Adds the remedy for somebody who wants to start a server.
-    pub fn for_start(&self) -> Damaged {
+    pub fn for_start(&self) -> Corrupt {
         let remedy = match self {
             Self::Missing { .. } | Self::Empty { .. } => {
                 "Check that dataLogDir is configured and its disk is mounted. If dataLogDir was \
@@ -193,7 +193,7 @@ impl Mismatch {
                  top of the restored data: create the file `initialize` in dataLogDir and restart."
             }
         };
-        Damaged { reason: self.to_string(), remedy: remedy.to_owned() }
+        Corrupt { reason: self.to_string(), remedy: remedy.to_owned() }
     }
 }
 

@@ -82,7 +82,7 @@ pub enum LogEnd {
         records_follow: bool,
     },
     /// Unlike any interrupted write.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// The result of reading a log to its end.
@@ -298,7 +298,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
             records_follow: find_record(bytes, 0, data_end)? != Found::None,
         });
     }
-    Ok(LogEnd::Damaged("bad magic number, expected ZKLG".to_owned()))
+    Ok(LogEnd::Corrupt("bad magic number, expected ZKLG".to_owned()))
 }
 
 /// Judges a place where no valid record begins although data follow.
@@ -321,12 +321,12 @@ fn judge(
     let follows = find_record(bytes, offset + 1, data_end)?;
     if follows == Found::Unclear {
         let reason = format!("corrupt record at offset {offset}; valid records may follow");
-        return Ok(LogEnd::Damaged(reason));
+        return Ok(LogEnd::Corrupt(reason));
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
     if is_whole_with_wrong_length(bytes, offset, whole_to)? {
-        return Ok(LogEnd::Damaged(format!("invalid record length at offset {offset}")));
+        return Ok(LogEnd::Corrupt(format!("invalid record length at offset {offset}")));
     }
     if !records_follow {
         if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
@@ -371,7 +371,7 @@ fn judge(
         Problem::Mark(..) => "invalid end-of-record marker",
     };
     let behind = if records_follow { "; valid records follow" } else { "" };
-    Ok(LogEnd::Damaged(format!("{what} at offset {offset}{behind}")))
+    Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{behind}")))
 }
 
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
@@ -545,7 +545,7 @@ mod tests {
             bytes[at] ^= 1;
             let (good, scan) = decode_log(&bytes);
             assert_eq!(good.len(), 1, "{at}");
-            assert!(matches!(scan.end, LogEnd::Damaged(_)), "{at}: {:?}", scan.end);
+            assert!(matches!(scan.end, LogEnd::Corrupt(_)), "{at}: {:?}", scan.end);
         }
     }
 
@@ -568,7 +568,7 @@ mod tests {
             // The byte alone is damage.
             let mut bytes = whole;
             bytes[2 * SECTOR_BYTES + in_last - 2] ^= 7;
-            assert!(matches!(decode_log(&bytes).1.end, LogEnd::Damaged(_)), "{in_last}");
+            assert!(matches!(decode_log(&bytes).1.end, LogEnd::Corrupt(_)), "{in_last}");
         }
     }
 
@@ -596,7 +596,7 @@ mod tests {
         }
         let mut bytes = whole;
         bytes[data_end - 30_000] ^= 2;
-        assert!(matches!(decode_log(&bytes).1.end, LogEnd::Damaged(_)), "one byte");
+        assert!(matches!(decode_log(&bytes).1.end, LogEnd::Corrupt(_)), "one byte");
     }
 
     #[test]
@@ -622,7 +622,7 @@ mod tests {
             for padding in [0, 2000] {
                 bytes.resize(cut + padding, 0);
                 let (good, scan) = decode_log(&bytes);
-                assert!(!matches!(scan.end, LogEnd::Damaged(_)), "{cut} {padding} {:?}", scan.end);
+                assert!(!matches!(scan.end, LogEnd::Corrupt(_)), "{cut} {padding} {:?}", scan.end);
                 for (record, payload) in good.iter().zip(&records) {
                     assert_eq!(record.payload, payload);
                 }

@@ -39,7 +39,7 @@ use std::sync::Arc;
 /// A corrupt history, and what its owner can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
-pub struct Damaged {
+pub struct Corrupt {
     /// The damage, with file, offset and zxid.
     pub reason: String,
     /// The remedy.
@@ -56,7 +56,7 @@ pub enum OpenError {
     /// Logs and snapshots are in each other's directory: dataDir or dataLogDir was changed.
     Misplaced(String),
     /// The history is corrupt.
-    Damaged(Damaged),
+    Corrupt(Corrupt),
     /// A system call has failed.
     Io(PathBuf, io::Error),
 }
@@ -66,20 +66,20 @@ impl fmt::Display for OpenError {
         match self {
             Self::Directory(reason) | Self::Misplaced(reason) => f.write_str(reason),
             Self::InUse(path) => write!(f, "{} is in use by another server", path.display()),
-            Self::Damaged(damaged) => damaged.fmt(f),
+            Self::Corrupt(damaged) => damaged.fmt(f),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }
     }
 }
 
-impl From<Damaged> for OpenError {
-    fn from(damaged: Damaged) -> Self {
-        Self::Damaged(damaged)
+impl From<Corrupt> for OpenError {
+    fn from(damaged: Corrupt) -> Self {
+        Self::Corrupt(damaged)
     }
 }
 
-fn damaged(reason: impl Into<String>, remedy: &str) -> Damaged {
-    Damaged { reason: reason.into(), remedy: remedy.to_owned() }
+fn damaged(reason: impl Into<String>, remedy: &str) -> Corrupt {
+    Corrupt { reason: reason.into(), remedy: remedy.to_owned() }
 }
 
 /// The options that decide what counts.
@@ -230,7 +230,7 @@ fn check_without_snapshot(
     options: &OpenOptions,
     failed: &[Zxid],
     notes: &[String],
-) -> Result<(), Damaged> {
+) -> Result<(), Corrupt> {
     let is_trusted = options.trust_empty_snapshot && failed.iter().all(|zxid| *zxid == Zxid::ZERO);
     if !failed.is_empty() && !is_trusted {
         return Err(damaged(
@@ -338,7 +338,7 @@ pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize
 pub fn recover(
     files: &[(&str, &[u8])],
     options: &OpenOptions,
-) -> Result<Recovered<Vec<u8>>, Damaged> {
+) -> Result<Recovered<Vec<u8>>, Corrupt> {
     let directory = Path::new("/version-2");
     let disk = SimDisk::new();
     for (name, bytes) in files {
@@ -349,7 +349,7 @@ pub fn recover(
     let place = Place { disk: &disk, snapshots: directory, logs: directory };
     let recovered =
         recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
-            OpenError::Damaged(damaged) => damaged,
+            OpenError::Corrupt(damaged) => damaged,
             other => damaged(other.to_string(), ""),
         })?;
     match recovered.history.unfinished {

@@ -3,8 +3,8 @@
 //!
 //! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
 //! [`names::OLDER_SESSIONS`]. A server never depends on them, so they are not fsynced, and one that
-//! cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it, [`Book`]
-//! reads it, and [`mirror`] copies it into a backup.
+//! cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
+//! [`NoteIndex`] reads it, and [`mirror`] copies it into a backup.
 //!
 //! ```text
 //! oxkeeper.sessions 1 <a number that no other file has>
@@ -19,7 +19,7 @@
 mod index;
 mod writer;
 
-pub use index::Book;
+pub use index::NoteIndex;
 pub use writer::{FILE_BYTES, Queue, Writer, mirror};
 
 use oxkeeper_proto::SessionId;

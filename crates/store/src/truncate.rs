@@ -6,7 +6,7 @@ use crate::disk::OpenMode;
 use crate::log_bytes::LogFile;
 use crate::log_directory::Logs;
 use crate::log_format::scan_bytes;
-use crate::recovery::{Damaged, OpenError};
+use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
 use crate::{names, snapshot};
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
@@ -38,7 +38,7 @@ impl Store {
     /// crash in between leaves a prefix of the old history that includes `to`.
     ///
     /// # Errors
-    /// [`OpenError::Damaged`] if there is no snapshot at or before `to`, or if the log lacks `to`
+    /// [`OpenError::Corrupt`] if there is no snapshot at or before `to`, or if the log lacks `to`
     /// or has another transaction with its zxid. Nothing has changed then, and the caller must ask
     /// for a snapshot. After any other error the files may be half truncated.
     pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
@@ -91,7 +91,7 @@ impl Store {
     fn plan_truncation(&self, to: Milestone) -> Result<Truncation, OpenError> {
         let zxid = to.zxid;
         let refuse = |why: &str| {
-            Err(OpenError::Damaged(Damaged {
+            Err(OpenError::Corrupt(Corrupt {
                 reason: format!("Cannot truncate the transaction log to zxid {zxid}: {why}."),
                 remedy: "The server needs a snapshot from its leader.".to_owned(),
             }))

@@ -7,7 +7,7 @@ use oxkeeper_proto::{Mark, Zxid};
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::recover;
 use oxkeeper_store::sim_disk::SimDisk;
-use oxkeeper_store::{Damaged, LogOptions, Logged, OpenOptions, StartFindings, Store};
+use oxkeeper_store::{Corrupt, LogOptions, Logged, OpenOptions, StartFindings, Store};
 use std::path::Path;
 
 type Files = Vec<(String, Vec<u8>)>;
@@ -49,7 +49,7 @@ fn files_of(disk: &SimDisk) -> Files {
     names.map(|name| (name.clone(), disk.read(&directory.join(&name)).unwrap())).collect()
 }
 
-fn read(files: &Files) -> Result<History, Damaged> {
+fn read(files: &Files) -> Result<History, Corrupt> {
     let borrowed: Vec<_> =
         files.iter().map(|(name, bytes)| (name.as_str(), bytes.as_slice())).collect();
     let recovered = recover(&borrowed, &OpenOptions::default())?;

@@ -93,10 +93,10 @@ fn truncation_to_what_is_not_there_changes_nothing() {
     disk.crash();
     let mut opened = open(&disk).unwrap();
     let before = names(&disk);
-    assert!(matches!(opened.store.truncate(at(31)), Err(OpenError::Damaged(_))));
-    assert!(matches!(opened.store.truncate(at(Zxid::new(1, 0).0)), Err(OpenError::Damaged(_))));
+    assert!(matches!(opened.store.truncate(at(31)), Err(OpenError::Corrupt(_))));
+    assert!(matches!(opened.store.truncate(at(Zxid::new(1, 0).0)), Err(OpenError::Corrupt(_))));
     let of_another_history = Milestone { mark: Mark::of(&[1; 32]), ..at(4) };
-    assert!(matches!(opened.store.truncate(of_another_history), Err(OpenError::Damaged(_))));
+    assert!(matches!(opened.store.truncate(of_another_history), Err(OpenError::Corrupt(_))));
     assert_eq!(names(&disk), before);
     opened
         .store
@@ -246,7 +246,7 @@ fn files_that_are_set_aside_do_not_come_back() {
     );
     drop(opened);
     disk.rot(&Path::new(DIRECTORY).join(format!("snapshot.{leaders:x}")), 40, |byte| byte ^ 1);
-    assert!(matches!(open(&disk), Err(OpenError::Damaged(_))));
+    assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn logs_without_a_snapshot_need_an_option() {
     let disk = filled(&[]);
     disk.crash();
     shared(&disk).remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
-    assert!(matches!(open(&disk), Err(OpenError::Damaged(_))));
+    assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
     let options = OpenOptions { trust_empty_snapshot: true, ..OpenOptions::default() };
     let opened =
         Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap();

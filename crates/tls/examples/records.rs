@@ -4,7 +4,7 @@
 //!
 //!     cargo run --release -p oxkeeper-tls --example records
 
-use oxkeeper_net::Protection;
+use oxkeeper_net::RecordLayer;
 use oxkeeper_tls::{Context, Family, Options, PortMode, Records, Session, Side};
 use std::hint::black_box;
 use std::time::{Duration, Instant};

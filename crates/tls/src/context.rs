@@ -2,7 +2,7 @@
 
 use crate::configurations::Configurations;
 use crate::error::{Cause, OptionError};
-use crate::files::Followed;
+use crate::files::Watched;
 use crate::key_selection::{Choice, Keys};
 use crate::lifetime::{Lifetime, Part, now};
 use crate::options::{ClientAuth, Family, Options, StoreFile};
@@ -42,9 +42,9 @@ pub enum Reload {
 /// What the files contain. Each part is renewed by itself, so that a broken key store does not hold
 /// up a revocation.
 struct Stores {
-    keys: Followed<Option<Keys>>,
-    anchors: Followed<Option<Arc<Anchors>>>,
-    revocations: Followed<Option<Arc<Revocations>>>,
+    keys: Watched<Option<Keys>>,
+    anchors: Watched<Option<Arc<Anchors>>>,
+    revocations: Watched<Option<Arc<Revocations>>>,
 }
 
 /// What new sessions are made from.
@@ -76,7 +76,7 @@ pub(crate) type Misfits = Mutex<BTreeMap<String, String>>;
 
 /// A member's certificate that does not name its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misfit {
+pub struct HostnameMismatch {
     /// The host, as the configuration has it.
     pub host: String,
     /// The certificate's subject.
@@ -174,7 +174,7 @@ impl Context {
 
     /// Our own certificates, and those of the members that were dialled, which do not name their
     /// hosts. There are none if `hostnameVerification` is false.
-    pub fn misfits(&self) -> Vec<Misfit> {
+    pub fn misfits(&self) -> Vec<HostnameMismatch> {
         if !self.options.reports_names {
             return Vec::new();
         }
@@ -185,7 +185,7 @@ impl Context {
             let other = own.find(|own| !names.iter().any(|name| own.names_host(name)));
             found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
         }
-        found.into_iter().map(|(host, subject)| Misfit { host, subject }).collect()
+        found.into_iter().map(|(host, subject)| HostnameMismatch { host, subject }).collect()
     }
 
     /// The options that the context was made from.
@@ -244,11 +244,11 @@ fn wanted(is_checked: bool, names: &[&str]) -> Option<Vec<String>> {
 impl Stores {
     fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
         let files = |store: &Option<StoreFile>| store.iter().flat_map(StoreFile::files).collect();
-        let keys = Followed::open(files(&options.key_store), || Keys::read(options, side, now))?;
+        let keys = Watched::open(files(&options.key_store), || Keys::read(options, side, now))?;
         if side != Side::Client && keys.value.is_none() {
             return Err(options.error("keyStore.location", Cause::Missing));
         }
-        let anchors = Followed::open(files(&options.trust_store), || Anchors::read(options, side))?;
+        let anchors = Watched::open(files(&options.trust_store), || Anchors::read(options, side))?;
         let needs_trust = match options.client_auth {
             ClientAuth::Need => true,
             // The port for metrics asks for certificates by default, and its identities count for
@@ -259,7 +259,7 @@ impl Stores {
         if options.trust_store.is_none() && side != Side::Client && needs_trust {
             return Err(options.error("trustStore.location", Cause::Missing));
         }
-        let revocations = Followed::open(Vec::from_iter(options.revocation_lists.clone()), || {
+        let revocations = Watched::open(Vec::from_iter(options.revocation_lists.clone()), || {
             Revocations::read(options, anchors.value.as_deref())
         })?;
         Ok(Self { keys, anchors, revocations })

@@ -36,7 +36,7 @@ impl Mark {
 }
 
 /// The last usable content of some files.
-pub(crate) struct Followed<T> {
+pub(crate) struct Watched<T> {
     files: Vec<PathBuf>,
     marks: Vec<Option<Mark>>,
     pub value: T,
@@ -44,7 +44,7 @@ pub(crate) struct Followed<T> {
     pub problem: Option<OptionError>,
 }
 
-impl<T> Followed<T> {
+impl<T> Watched<T> {
     pub fn open(
         files: Vec<PathBuf>,
         read: impl FnOnce() -> Result<T, OptionError>,

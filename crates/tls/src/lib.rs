@@ -28,7 +28,7 @@ mod suites;
 mod trust;
 mod verify;
 
-pub use context::{Context, Misfit, Reload, Side};
+pub use context::{Context, HostnameMismatch, Reload, Side};
 pub use detect::{FirstBytes, first_bytes};
 pub use error::{Cause, OptionError};
 pub use lifetime::{Date, Lifetime, Part};

@@ -5,7 +5,7 @@
 //! `docs/internals/tls.md` has the measurements and the rules that this file follows.
 
 use crate::session::SessionError;
-use oxkeeper_net::{Opened, Protection};
+use oxkeeper_net::{Opened, RecordLayer};
 use rustls::client::ClientConnectionData;
 use rustls::crypto::cipher::{
     InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundChunks, OutboundPlainMessage,
@@ -63,7 +63,7 @@ impl Keys {
     }
 }
 
-/// The record layer of one connection. It is the [`Protection`] of a stream.
+/// The record layer of one connection. It is the [`RecordLayer`] of a stream.
 pub struct Records {
     keys: Keys,
     decrypter: Box<dyn MessageDecrypter>,
@@ -259,7 +259,7 @@ enum Content {
     End,
 }
 
-impl Protection for Records {
+impl RecordLayer for Records {
     fn open(&mut self, bytes: &mut [u8]) -> io::Result<Opened> {
         let (mut at, mut data) = (0, 0);
         while let Some(header) = bytes[at..].first_chunk::<HEADER_BYTES>() {

@@ -26,7 +26,7 @@ pub(crate) enum Refusal {
         "an issuer of the peer's certificate is not a valid CA; it needs basicConstraints=CA:TRUE, \
          and keyCertSign if it has a keyUsage extension"
     )]
-    NoAuthority,
+    IssuerNotCa,
     #[error(
         "the key of {subject:?} in the peer's chain is too short or not supported ({algorithm}); \
          {KEYS}"

@@ -241,7 +241,7 @@ impl<'a> Search<'a> {
 
     fn validate(&self, path: &[&Decoded]) -> Result<(), Error> {
         if path[1..].iter().any(|issuer| !issuer.x509.is_authority()) {
-            return Err(Refusal::NoAuthority.into());
+            return Err(Refusal::IssuerNotCa.into());
         }
         if let Some(Decoded { fields, .. }) = path.iter().find(|one| !one.has_supported_key()) {
             let algorithm = algorithm_name(fields.key_algorithm());
@@ -276,7 +276,7 @@ fn refusal(certificate: &Certificate, fault: Fault, now: i64) -> Error {
             let algorithm = algorithm_name(certificate.signature_algorithm());
             Refusal::Algorithm { subject, algorithm }.into()
         }
-        Fault::NoAuthority => Refusal::NoAuthority.into(),
+        Fault::IssuerNotCa => Refusal::IssuerNotCa.into(),
         Fault::Rule(rule) => Refusal::Rule(subject, rule).into(),
     }
 }

@@ -31,7 +31,7 @@ enum Part {
 /// The bytes are not the body of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed snapshot data")]
-pub struct NoBody;
+pub struct MalformedBody;
 
 const SESSION_BYTES: u64 = 12;
 const ACL_HEAD_BYTES: u64 = 12;
@@ -63,7 +63,7 @@ impl BodyScanner {
     ///
     /// # Errors
     /// A count or length is negative.
-    pub fn feed(&mut self, piece: &[u8]) -> Result<Option<usize>, NoBody> {
+    pub fn feed(&mut self, piece: &[u8]) -> Result<Option<usize>, MalformedBody> {
         let mut at = 0;
         loop {
             let passed = self.skip.min((piece.len() - at) as u64);
@@ -92,15 +92,15 @@ impl BodyScanner {
         i32::from_be_bytes(*bytes)
     }
 
-    fn count(&self) -> Result<u32, NoBody> {
-        u32::try_from(self.number()).map_err(|_| NoBody)
+    fn count(&self) -> Result<u32, MalformedBody> {
+        u32::try_from(self.number()).map_err(|_| MalformedBody)
     }
 
     /// Decodes a length, which is 0 for null.
-    fn length(&self) -> Result<u64, NoBody> {
+    fn length(&self) -> Result<u64, MalformedBody> {
         match self.number() {
             -1 => Ok(0),
-            n => u64::try_from(n).map_err(|_| NoBody),
+            n => u64::try_from(n).map_err(|_| MalformedBody),
         }
     }
 
@@ -124,7 +124,7 @@ impl BodyScanner {
     }
 
     /// Handles the gathered bytes. Returns true at the end of the body.
-    fn step(&mut self) -> Result<bool, NoBody> {
+    fn step(&mut self) -> Result<bool, MalformedBody> {
         match self.part {
             Part::SessionCount => {
                 let count = self.count()?;
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn negative_counts_are_no_body() {
-        assert_eq!(BodyScanner::default().feed(&[0xff, 0xff, 0xff, 0xff]), Err(NoBody));
-        assert_eq!(BodyScanner::default().feed(&[0, 0, 0, 0, 0x80, 0, 0, 0]), Err(NoBody));
+        assert_eq!(BodyScanner::default().feed(&[0xff, 0xff, 0xff, 0xff]), Err(MalformedBody));
+        assert_eq!(BodyScanner::default().feed(&[0, 0, 0, 0, 0x80, 0, 0, 0]), Err(MalformedBody));
     }
 }

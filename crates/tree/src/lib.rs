@@ -39,7 +39,7 @@ pub use digest::NodeDigest;
 pub use outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, Measure};
 pub use owned::Search;
 pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
-pub use parent_cache::Near;
+pub use parent_cache::ParentCache;
 pub use plan::{ChildKey, Known, NodeId, Plan, compare_plans};
 pub use quota::{QuotaStatus, StatsTrack};
 pub use reports::EphemeralCursor;

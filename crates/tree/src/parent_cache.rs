@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The parent of the node that a caller has found last, in any tree. Each thread has its own.
 #[derive(Clone, Debug, Default)]
-pub struct Near {
+pub struct ParentCache {
     /// The parent's path, without a slash behind it.
     path: String,
     slot: u32,
@@ -45,23 +45,23 @@ impl Tree {
     /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the
     /// same parent.
     #[inline(always)]
-    pub fn get_near(&self, path: &str, near: &mut Near) -> Option<Node<'_>> {
+    pub fn get_near(&self, path: &str, near: &mut ParentCache) -> Option<Node<'_>> {
         self.find_near(path, near).map(|slot| self.node(slot))
     }
 
     /// Returns the place of the node that [`Tree::get_near`] returns.
     #[inline]
-    pub fn id_near(&self, path: &str, near: &mut Near) -> Option<NodeId> {
+    pub fn id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
         self.find_near(path, near).map(NodeId)
     }
 
     /// Works like [`Tree::id_near`], for the parent of nodes that are searched for next.
     #[inline]
-    pub fn parent_id_near(&self, path: &str, near: &mut Near) -> Option<NodeId> {
+    pub fn parent_id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
         self.find_parent(path, near).map(NodeId)
     }
 
-    pub(crate) fn find_near(&self, path: &str, near: &mut Near) -> Option<u32> {
+    pub(crate) fn find_near(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
         if path.len() <= 1 {
             return self.find(path);
         }
@@ -81,7 +81,7 @@ impl Tree {
         self.find_far(path, near)
     }
 
-    fn find_far(&self, path: &str, near: &mut Near) -> Option<u32> {
+    fn find_far(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
         let (above, name) = split(path)?;
         // "/" names the root, but no path begins with it and another slash.
         let parent = if above == "/" { None } else { self.descend(above, near) }?;
@@ -89,7 +89,7 @@ impl Tree {
     }
 
     /// Does the same as [`Tree::find`], and remembers the node as a parent.
-    pub(crate) fn find_parent(&self, path: &str, near: &mut Near) -> Option<u32> {
+    pub(crate) fn find_parent(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
         if path.len() <= 1 {
             return self.find(path);
         }
@@ -100,14 +100,15 @@ impl Tree {
     }
 
     /// Finds a node from the nearest remembered ancestor on, and remembers the nodes on the way.
-    fn descend(&self, path: &str, near: &mut Near) -> Option<u32> {
+    fn descend(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
         let bytes = path.as_bytes();
         let shared =
             if near.era == self.era { shared_length(bytes, near.path.as_bytes()) } else { 0 };
         let is_on_the_way = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
         while near.way.pop_if(|(end, _)| !is_on_the_way(*end as usize)).is_some() {}
-        let last =
-            |near: &Near| near.way.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at));
+        let last = |near: &ParentCache| {
+            near.way.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at))
+        };
         let (start, mut slot) = last(near);
         let mut names = bytes[start..].split(|byte| *byte == b'/');
         let mut end = start;
@@ -173,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_remembered_parent_is_forgotten_when_it_goes() {
-        let mut near = Near::default();
+        let mut near = ParentCache::default();
         let mut tree = Tree::new(TreeOptions::default());
         for path in ["/a", "/a/b", "/a/b/c"] {
             create(&mut tree, path);
@@ -227,7 +228,7 @@ mod tests {
         ];
         for before in paths {
             for path in paths {
-                let mut near = Near::default();
+                let mut near = ParentCache::default();
                 let _ = tree.get_near(before, &mut near);
                 assert_eq!(
                     tree.find_near(path, &mut near),

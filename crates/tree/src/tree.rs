@@ -11,7 +11,7 @@ use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
 use crate::outliers::{self, LIST_FRAME_BYTES, LONG_REPLY_BYTES, Measure, Noted};
 use crate::owners::{OwnerKind, Owners};
-use crate::parent_cache::{self, Near};
+use crate::parent_cache::{self, ParentCache};
 use crate::plan::NodeId;
 use crate::quota::QuotaRoots;
 use crate::slots::{Extra, NONE, Record, Slots};
@@ -97,7 +97,7 @@ pub struct Tree {
     /// See [`parent_cache::next_era`].
     pub(crate) era: u64,
     /// The parent of the node that was changed last.
-    pub(crate) near: Near,
+    pub(crate) near: ParentCache,
     /// The nodes near a limit, by [`Measure`].
     pub(crate) outliers: [Noted; Measure::ALL.len()],
     /// A snapshot is being loaded, whose contents come last.
@@ -154,7 +154,7 @@ impl Tree {
             views: Vec::new(),
             number,
             era: number,
-            near: Near::default(),
+            near: ParentCache::default(),
             outliers: Default::default(),
             is_loading: true,
             keeper_flags_changes: 0,

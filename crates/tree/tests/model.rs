@@ -11,7 +11,7 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, SessionId, Write as _, Zxid, acl};
 use oxkeeper_tree::{
-    Change, ChangeSink, Near, NoopSink, Shrinking, Tree, TreeOptions, View, digest, snapshot,
+    Change, ChangeSink, NoopSink, ParentCache, Shrinking, Tree, TreeOptions, View, digest, snapshot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -251,7 +251,7 @@ impl Model {
     fn compare(&self, tree: &Tree) {
         assert_eq!(tree.node_count(), self.nodes.len() + 1);
         assert_eq!(tree.digest(), self.digest());
-        let mut near = Near::default();
+        let mut near = ParentCache::default();
         for (path, node) in &self.nodes {
             let found = tree.get(path).unwrap_or_else(|| panic!("{path} is missing"));
             assert_eq!(found.stat(), self.stat(path), "{path}");

@@ -23,7 +23,7 @@ pub enum Fault {
     /// The next certificate has not signed it, or the algorithm is not supported.
     Signature,
     /// It has issued the one before, and is no authority.
-    NoAuthority,
+    IssuerNotCa,
     /// Another rule is broken, which the library names.
     Rule(&'static str),
 }
@@ -125,7 +125,7 @@ fn fault(code: c_int) -> Fault {
     match code {
         lc::X509_V_ERR_CERT_NOT_YET_VALID | lc::X509_V_ERR_CERT_HAS_EXPIRED => Fault::Dates,
         lc::X509_V_ERR_CERT_SIGNATURE_FAILURE => Fault::Signature,
-        lc::X509_V_ERR_INVALID_CA | lc::X509_V_ERR_KEYUSAGE_NO_CERTSIGN => Fault::NoAuthority,
+        lc::X509_V_ERR_INVALID_CA | lc::X509_V_ERR_KEYUSAGE_NO_CERTSIGN => Fault::IssuerNotCa,
         _ => {
             // SAFETY: the function returns a static string for every number.
             let text = unsafe { CStr::from_ptr(lc::X509_verify_cert_error_string(code.into())) };

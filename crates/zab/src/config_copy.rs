@@ -52,7 +52,7 @@ pub struct KnownConfigs {
 /// Why the text of a [`ConfigCopy`] cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum DamagedCopy {
+pub enum CorruptCopy {
     /// It ends before its checksum.
     #[error("the file is truncated")]
     Truncated,
@@ -72,15 +72,15 @@ pub enum DamagedCopy {
 
 /// Reads what [`ConfigCopy::to_text`] has written.
 impl FromStr for ConfigCopy {
-    type Err = DamagedCopy;
+    type Err = CorruptCopy;
 
-    fn from_str(text: &str) -> Result<Self, DamagedCopy> {
-        let (text, checksum) = text.rsplit_once(CHECKSUM).ok_or(DamagedCopy::Truncated)?;
+    fn from_str(text: &str) -> Result<Self, CorruptCopy> {
+        let (text, checksum) = text.rsplit_once(CHECKSUM).ok_or(CorruptCopy::Truncated)?;
         if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
-            return Err(DamagedCopy::WrongChecksum);
+            return Err(CorruptCopy::WrongChecksum);
         }
         let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
-        let (head, configs) = rest.split_once('\n').ok_or(DamagedCopy::NoFileList)?;
+        let (head, configs) = rest.split_once('\n').ok_or(CorruptCopy::NoFileList)?;
         let reached: Vec<&str> =
             before.lines().filter_map(|line| line.strip_prefix(REACHED)).collect();
         let superseded = head
@@ -90,10 +90,10 @@ impl FromStr for ConfigCopy {
         let (in_force, proposed) = configs
             .split_once(PROPOSED)
             .map_or((configs, None), |(first, second)| (first, Some(second)));
-        let config = |text: &str| Config::parse(text).map_err(DamagedCopy::BadConfig);
+        let config = |text: &str| Config::parse(text).map_err(CorruptCopy::BadConfig);
         let in_force = config(in_force)?;
         Ok(Self {
-            superseded: superseded.map_err(DamagedCopy::BadFileList)?,
+            superseded: superseded.map_err(CorruptCopy::BadFileList)?,
             reached: in_force.with_hosts_from(&[&config(&reached.join("\n"))?]),
             in_force,
             proposed: proposed.map(config).transpose()?,

@@ -14,9 +14,9 @@ mod unreachable;
 
 use crate::config::{AddressMatch, Config};
 use crate::established::Established;
-use crate::notification::{Doubt, Notification, WireError, encode_notification};
+use crate::notification::{Notification, Suspicion, WireError, encode_notification};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::Heard;
+use crate::shared::VoterSummary;
 use crate::vote::{PeerState, Vote};
 use crate::waiting::Obstacle;
 use bytes::Bytes;
@@ -328,7 +328,7 @@ impl Election {
 
     /// Returns what decides whether the promise of a new server to the elected leader counts
     /// (`newcomer-waits`).
-    pub(crate) fn heard(&self) -> Heard {
+    pub(crate) fn heard(&self) -> VoterSummary {
         let vote = self.vote();
         let leaders = self
             .offers
@@ -341,7 +341,7 @@ impl Election {
         let is_outbid = |(sid, offer): (&Sid, &(i64, i64))| {
             *offer > leaders && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
         };
-        Heard {
+        VoterSummary {
             is_outbid: self.offers.iter().any(is_outbid),
             are_all: self
                 .voters
@@ -821,7 +821,7 @@ impl Election {
     }
 
     /// Sends the vote with a doubt about a leader appended.
-    pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Doubt) {
+    pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Suspicion) {
         let message = doubt.append_to(&self.encode(self.vote().election_epoch));
         self.outputs.push_back(ElectionOutput::Send { to, message });
     }

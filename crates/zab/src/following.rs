@@ -13,9 +13,9 @@ mod lease;
 mod probes;
 
 use crate::config::Config;
-use crate::observer_master::Feeding;
+use crate::observer_master::ObserverMaster;
 use crate::output::{Output, PeerStep};
-use crate::packet::{Heartbeat, Packet, PacketKind, WANTS_TO_LEAD};
+use crate::packet::{LeaderFlags, Packet, PacketKind, WANTS_TO_LEAD};
 use crate::peer::{Input, LearnerPort, LinkId};
 use crate::probe::{Probe, Prober};
 use crate::quorum::Sid;
@@ -72,7 +72,7 @@ pub(crate) struct Following {
     /// When the upstream was heard last, milliseconds.
     heard_ms: u64,
     /// What the upstream has said last about leases and leadership transfers, from UPTODATE on.
-    terms: Heartbeat,
+    terms: LeaderFlags,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
     /// The last digest mismatch: its zxid, the difference, and how many consecutive transactions
@@ -104,7 +104,7 @@ pub(crate) struct Following {
     /// Every proposal up to here is acknowledged, or needs no acknowledgement.
     acknowledged: Zxid,
     /// The observers that an observer master feeds once it is up to date.
-    feeding: Option<Feeding>,
+    feeding: Option<ObserverMaster>,
     prober: Prober,
 }
 
@@ -131,7 +131,7 @@ impl Following {
             began_ms: now_ms,
             deadline_ms: now_ms + connect_timeout_ms.min(shared.ticks_ms(limit)),
             heard_ms: now_ms,
-            terms: Heartbeat::default(),
+            terms: LeaderFlags::default(),
             new_config: None,
             suspect: None,
             is_upstream_ours: false,
@@ -223,13 +223,13 @@ impl Following {
         }
     }
 
-    pub fn feeding(&self) -> Option<&Feeding> {
+    pub fn feeding(&self) -> Option<&ObserverMaster> {
         self.feeding.as_ref()
     }
 
     /// Records that a client of this server has asked for a sync.
     pub fn own_sync(&mut self) {
-        self.feed(Feeding::own_sync);
+        self.feed(ObserverMaster::own_sync);
     }
 
     /// Records that this server has asked whether a session is valid.
@@ -280,7 +280,7 @@ impl Following {
                 shared.done(step);
                 self.done(now_ms, shared, step);
             }
-            Input::CutRefused => {
+            Input::TruncateRefused => {
                 // A snapshot does not need the log to reach back. The promise has counted already.
                 warn!(
                     "Cannot truncate the log as far back as leader {} requests: a snapshot is \
@@ -308,8 +308,8 @@ impl Following {
         Ok(())
     }
 
-    /// Calls a method of [`Feeding`] if this server is an observer master.
-    fn feed(&mut self, with: impl FnOnce(&mut Feeding)) {
+    /// Calls a method of [`ObserverMaster`] if this server is an observer master.
+    fn feed(&mut self, with: impl FnOnce(&mut ObserverMaster)) {
         if let Some(feeding) = &mut self.feeding {
             with(feeding);
         }

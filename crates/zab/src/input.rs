@@ -117,7 +117,7 @@ pub enum Input {
     /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back so far. Nothing
     /// has changed, and only barriers are executed before [`crate::DiskStep::Resume`]. The tree
     /// must be rebuilt from the whole log, as at a start.
-    CutRefused,
+    TruncateRefused,
     /// The tree has another digest than the leader announced with this committed transaction.
     Diverged {
         /// The transaction.

@@ -20,14 +20,14 @@ use crate::peer::{Input, LeaderView, LearnerPort, LearnerView, LinkId};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::{NOT_FOLLOWED, Reason, Shared, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
-use leadership_transfer::HandOver;
-use lease::Heartbeats;
+use leadership_transfer::LeadershipTransfer;
+use lease::LeaseTimer;
 use log::warn;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 use syncs::PendingSyncs;
 
-pub(crate) use progress::Standstill;
+pub(crate) use progress::StallCounter;
 pub use progress::stall_ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +59,8 @@ pub(crate) struct Leading {
     /// When the next PINGs are due, milliseconds.
     ping_ms: u64,
     ping_rounds: u64,
-    heartbeats: Heartbeats,
-    hand_over: Option<Box<HandOver>>,
+    heartbeats: LeaseTimer,
+    hand_over: Option<Box<LeadershipTransfer>>,
     syncs: PendingSyncs,
     /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
     reconfiguration: Option<Reconfiguration>,
@@ -77,8 +77,8 @@ pub(crate) struct Leading {
     /// Bytes of the last, the smallest and the largest proposal.
     proposal_sizes: Option<[usize; 3]>,
     /// For how long the first proposal has waited for its commit, and for this server's log.
-    commits: Standstill,
-    own_log: Standstill,
+    commits: StallCounter,
+    own_log: StallCounter,
 }
 
 impl Leading {
@@ -118,7 +118,7 @@ impl Leading {
             deadline_ms: u64::MAX,
             ping_ms: u64::MAX,
             ping_rounds: 0,
-            heartbeats: Heartbeats::default(),
+            heartbeats: LeaseTimer::default(),
             hand_over: None,
             syncs: PendingSyncs::default(),
             reconfiguration: None,
@@ -128,8 +128,8 @@ impl Leading {
             established_ms: 0,
             confirmed_ms: 0,
             proposal_sizes: None,
-            commits: Standstill::default(),
-            own_log: Standstill::default(),
+            commits: StallCounter::default(),
+            own_log: StallCounter::default(),
         }
     }
 
@@ -290,7 +290,7 @@ impl Leading {
             }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
-            | Input::CutRefused
+            | Input::TruncateRefused
             | Input::Diverged { .. }
             | Input::Notification { .. }
             | Input::ElectionLink { .. }

@@ -5,10 +5,11 @@
 //! ([`Stage::Registered`]) and tracks its ACKs.
 
 use crate::catch_up::{self, Source};
-use crate::leading::Standstill;
+use crate::leading::StallCounter;
 use crate::output::{Output, PeerStep};
 use crate::packet::{
-    Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past,
+    HistoryMatch, HistorySummary, LeaderFlags, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet,
+    PacketKind,
 };
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
@@ -54,7 +55,7 @@ pub(crate) struct Learner {
     /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
     pub is_3_4: bool,
     /// What it has said about its history; ZooKeeper servers say nothing.
-    pub past: Option<Past>,
+    pub past: Option<HistorySummary>,
     /// It holds a lease if the leader grants one.
     pub takes_leases: bool,
     /// See [`LearnerInfo::takes_probes`].
@@ -82,7 +83,7 @@ pub(crate) struct Learner {
     /// the learner does not serve, and only has to make progress.
     pub backlog_end: Zxid,
     /// For how long it has acknowledged nothing although proposals wait.
-    pub log: Standstill,
+    pub log: StallCounter,
     pub pings: Pings,
 }
 
@@ -110,7 +111,7 @@ impl Learner {
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
             backlog_end: Zxid(-1),
-            log: Standstill::default(),
+            log: StallCounter::default(),
             pings: Pings::default(),
         }
     }
@@ -409,7 +410,7 @@ impl Learners {
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
         let info = shared.leader_info(learner.past.as_ref(), is_established);
-        if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == Answer::Lacks) {
+        if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
             warn!(
                 "Server {} cannot join: its data diverges from this ensemble's or is ahead of it. \
                  See its log for the remedy",
@@ -482,7 +483,7 @@ impl Learners {
     }
 
     /// Sends UPTODATE, with the terms of the leases for a learner that takes them.
-    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: Heartbeat) {
+    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: LeaderFlags) {
         let learner = &mut self.list[at];
         learner.stage = Stage::Serving;
         let data = learner.takes_leases.then(|| terms.encode());

@@ -70,7 +70,7 @@ pub enum Outage {
     Isolated,
 }
 
-/// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`]
+/// The lease as one thread that serves clients reads it, without a lock. [`crate::Leases::lease`]
 /// makes one.
 #[derive(Debug)]
 pub struct Lease {
@@ -113,7 +113,7 @@ impl Lease {
 
 /// The leader's record of which servers may be serving the client of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Whereabouts {
+pub struct SessionLocation {
     /// One bit for each learner that has reported the session to this leader. Learners may share a
     /// bit, which can only delay the expiry.
     pub(crate) members: u64,
@@ -124,7 +124,7 @@ pub struct Whereabouts {
     pub(crate) timeout_ms: u64,
 }
 
-impl Whereabouts {
+impl SessionLocation {
     /// Returns the session's timeout if its client may have been connected when an outage began,
     /// and may have been disconnected by it. Learners report their clients every `report_ms`.
     pub fn displaced_timeout_ms(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {

@@ -53,22 +53,22 @@ mod waiting;
 
 pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
-pub use config_copy::{ConfigCopy, DamagedCopy, KnownConfigs};
+pub use config_copy::{ConfigCopy, CorruptCopy, KnownConfigs};
 pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use leading::stall_ms;
-pub use lease::message::Beat;
-pub use lease::state::Vitals;
+pub use lease::message::LeaseMessage;
+pub use lease::state::Leases;
 pub use notification::{
-    ANONYMOUS, Doubt, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Opening, WireError,
-    encode_notification,
+    ANONYMOUS, InitialMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Suspicion,
+    WireError, encode_notification,
 };
 pub use old_learners::{OldReader, SyncFailures};
 pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
 pub use packet::{Packet, PacketError, PacketKind};
 pub use peer::{
     Departure, Durable, ElectionCause, Input, LeaderView, LearnerPort, LearnerView, LinkId, Peer,
-    PeerCounts, PeerOptions, Role, SyncOrigin, Tail, Tenure,
+    PeerCounts, PeerOptions, Role, ServingState, SyncOrigin, Tail,
 };
 pub use quorum::{Hierarchy, Quorum, Sid};
 pub use reconfig::{Change, Refusal};

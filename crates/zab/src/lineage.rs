@@ -3,35 +3,39 @@
 //!
 //! In plain Zab it always does. It may not after an operator has emptied, restored or copied
 //! directories, and the learner may then have the only copy of acknowledged writes. So the learner
-//! describes its history ([`Past`]), and the leader compares the marks of the transactions. The
-//! answer is [`Answer::Lacks`] only if that is proven, since it keeps the learner out of the
-//! ensemble until an operator decides.
+//! describes its history ([`HistorySummary`]), and the leader compares the marks of the
+//! transactions. The answer is [`HistoryMatch::Lacks`] only if that is proven, since it keeps the
+//! learner out of the ensemble until an operator decides.
 
 use crate::history::{History, Lookup};
-use crate::packet::{Answer, Past};
+use crate::packet::{HistoryMatch, HistorySummary};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Milestone, Zxid};
 
 /// Returns the answer of the leader that has this history to a learner that has this past.
-pub(crate) fn compare_histories(history: &History, past: &Past, is_established: bool) -> Answer {
+pub(crate) fn compare_histories(
+    history: &History,
+    past: &HistorySummary,
+    is_established: bool,
+) -> HistoryMatch {
     // An uncommitted tail may be missing here, but no other transaction can have its zxid.
     if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
-        return Answer::Lacks;
+        return HistoryMatch::Lacks;
     }
     let Some(committed) = past.last_committed else {
         // The learner has recorded no commit. It may still have acknowledged writes that were
         // committed, so it is not overwritten if its last epoch is provably of another history.
         let is_other_history = epoch_began_differently(history, past.begin, past.last.zxid);
-        return if is_other_history { Answer::Lacks } else { Answer::Unknown };
+        return if is_other_history { HistoryMatch::Lacks } else { HistoryMatch::Unknown };
     };
     match history.seek(committed.zxid) {
-        Lookup::At(mark) if mark.differs(committed.mark) => Answer::Lacks,
-        Lookup::At(mark) if mark.is_same(committed.mark) => Answer::Holds,
-        Lookup::Absent => Answer::Lacks,
+        Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
+        Lookup::At(mark) if mark.is_same(committed.mark) => HistoryMatch::Holds,
+        Lookup::Absent => HistoryMatch::Lacks,
         // An established leader has every transaction that its ensemble has ever committed. A
         // candidate may merely be behind, which it learns from the learner's ACKEPOCH.
-        Lookup::Beyond if is_established => Answer::Lacks,
-        Lookup::Beyond => Answer::Unknown,
+        Lookup::Beyond if is_established => HistoryMatch::Lacks,
+        Lookup::Beyond => HistoryMatch::Unknown,
         // One of the marks is unknown, or the transaction is no longer in memory.
         Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, committed.zxid),
     }
@@ -53,14 +57,14 @@ pub(crate) fn compare_epochs(
     history: &History,
     theirs: Option<Milestone>,
     committed: Zxid,
-) -> Answer {
+) -> HistoryMatch {
     let ours = match history.begins().of_epoch(committed.epoch()) {
         EpochBegin::At(ours) => ours,
-        EpochBegin::Absent => return Answer::Lacks,
-        EpochBegin::Unknown => return Answer::Unknown,
+        EpochBegin::Absent => return HistoryMatch::Lacks,
+        EpochBegin::Unknown => return HistoryMatch::Unknown,
     };
     if epoch_began_differently(history, theirs, committed) {
-        return Answer::Lacks;
+        return HistoryMatch::Lacks;
     }
     // An epoch has one leader and one order. If it began alike, and this history has a later
     // transaction of it, then it has the committed one, too. If memory begins in a later epoch, it
@@ -68,7 +72,7 @@ pub(crate) fn compare_epochs(
     let began_alike =
         theirs.is_some_and(|theirs| ours.zxid == theirs.zxid && ours.mark.is_same(theirs.mark));
     let goes_further = history.base().epoch() == committed.epoch();
-    if began_alike && goes_further { Answer::Holds } else { Answer::Unknown }
+    if began_alike && goes_further { HistoryMatch::Holds } else { HistoryMatch::Unknown }
 }
 
 #[cfg(test)]
@@ -106,7 +110,7 @@ mod tests {
         for zxid in [z(3, 5), z(3, 6), z(5, 1), z(5, 2)] {
             history.append(zxid, payload(zxid, 1), &mut outputs);
         }
-        use Answer::{Holds, Lacks, Unknown};
+        use HistoryMatch::{Holds, Lacks, Unknown};
         for (case, last, last_committed, expected) in [
             ("the same", (z(5, 2), 1), Some((z(5, 2), 1)), [Holds, Holds]),
             ("behind", (z(3, 6), 1), Some((z(3, 5), 1)), [Holds, Holds]),
@@ -128,7 +132,7 @@ mod tests {
                 z(last_committed.map_or(last.0, |last_committed| last_committed.zxid).epoch(), 1),
                 if case.contains("another life") { 2 } else { 1 },
             );
-            let past = Past {
+            let past = HistorySummary {
                 was_member: true,
                 current: 5,
                 last: milestone(last.0, last.1),

@@ -112,14 +112,14 @@ pub fn encode_notification(
 /// in a notification. ZooKeeper and older Oxkeeper versions ignore those bytes and see an ordinary
 /// vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct Suspicion {
     /// The leader's epoch.
     pub epoch: i64,
     /// Whether the receiver is to answer if it does not hear that leader either.
     pub is_question: bool,
 }
 
-impl Doubt {
+impl Suspicion {
     /// Reads the doubt in a notification, if it has one.
     pub fn decode(notification: &[u8]) -> Option<Self> {
         let config_length =
@@ -149,14 +149,14 @@ impl Doubt {
 
 /// The message that opens a connection to the election port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opening {
+pub struct InitialMessage {
     /// The id of the connecting server.
     pub sid: Sid,
     /// The addresses of its own election port; none from servers before 3.5.
     pub addresses: Vec<HostPort>,
 }
 
-impl Opening {
+impl InitialMessage {
     /// Writes the message, with all addresses if `several` is set (`multiAddress.enabled`) and with
     /// the first one otherwise.
     pub fn encode(&self, several: bool) -> Vec<u8> {
@@ -339,15 +339,19 @@ mod tests {
         let vote =
             encode_notification(PeerState::Following, Sid(3), 7, 9, 6, "server.1=a:1:2\nversion=a");
         assert_eq!(
-            (Doubt::decode(&vote), Doubt::decode(JAVA_NOTIFICATION), Doubt::decode(&vote[..40])),
+            (
+                Suspicion::decode(&vote),
+                Suspicion::decode(JAVA_NOTIFICATION),
+                Suspicion::decode(&vote[..40])
+            ),
             (None, None, None)
         );
         for is_question in [true, false] {
-            let doubt = Doubt { epoch: 6, is_question };
+            let doubt = Suspicion { epoch: 6, is_question };
             let message = doubt.append_to(&vote);
-            assert_eq!(Doubt::decode(&message), Some(doubt));
+            assert_eq!(Suspicion::decode(&message), Some(doubt));
             assert_eq!(Notification::decode(&message), Notification::decode(&vote));
-            assert_eq!(Doubt::decode(&message[..message.len() - 1]), None);
+            assert_eq!(Suspicion::decode(&message[..message.len() - 1]), None);
         }
     }
 
@@ -369,8 +373,8 @@ mod tests {
                 }
                 bytes.truncate(if next() % 3 == 0 { next() % bytes.len() } else { bytes.len() });
                 let _ = Notification::decode(&bytes);
-                let _ = Doubt::decode(&bytes);
-                if let Ok(Some((_, length))) = Opening::decode(&bytes) {
+                let _ = Suspicion::decode(&bytes);
+                if let Ok(Some((_, length))) = InitialMessage::decode(&bytes) {
                     assert!(length <= bytes.len());
                 }
             }
@@ -383,33 +387,35 @@ mod tests {
 
     #[test]
     fn javas_opening_is_read_from_any_prefix_and_written() {
-        let opening = Opening { sid: Sid(1), addresses: vec![host("127.0.0.1", 22891)] };
+        let opening = InitialMessage { sid: Sid(1), addresses: vec![host("127.0.0.1", 22891)] };
         for length in 0..JAVA_OPENING.len() {
-            assert_eq!(Opening::decode(&JAVA_OPENING[..length]), Ok(None), "{length}");
+            assert_eq!(InitialMessage::decode(&JAVA_OPENING[..length]), Ok(None), "{length}");
         }
         let mut more = JAVA_OPENING.to_vec();
         more.push(0);
-        assert_eq!(Opening::decode(&more), Ok(Some((opening.clone(), JAVA_OPENING.len()))));
+        assert_eq!(InitialMessage::decode(&more), Ok(Some((opening.clone(), JAVA_OPENING.len()))));
         assert_eq!(opening.encode(false), JAVA_OPENING);
     }
 
     #[test]
     fn openings_of_all_versions_are_read() {
-        let opening =
-            Opening { sid: Sid(-5), addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)] };
+        let opening = InitialMessage {
+            sid: Sid(-5),
+            addresses: vec![host("a", 1), host("0:0:0:0:0:0:0:1", 2)],
+        };
         assert_eq!(opening.encode(true)[..8], (-65535i64).to_be_bytes());
         assert_eq!(opening.encode(true)[20..], *b"a:1|[0:0:0:0:0:0:0:1]:2");
-        assert_eq!(Opening::decode(&opening.encode(true)), Ok(Some((opening.clone(), 43))));
-        let first = Opening { sid: Sid(-5), addresses: vec![host("a", 1)] };
-        assert_eq!(Opening::decode(&opening.encode(false)), Ok(Some((first, 23))));
-        let bare = Opening { sid: Sid(7), addresses: Vec::new() };
-        assert_eq!(Opening::decode(&[0, 0, 0, 0, 0, 0, 0, 7, 1]), Ok(Some((bare, 8))));
+        assert_eq!(InitialMessage::decode(&opening.encode(true)), Ok(Some((opening.clone(), 43))));
+        let first = InitialMessage { sid: Sid(-5), addresses: vec![host("a", 1)] };
+        assert_eq!(InitialMessage::decode(&opening.encode(false)), Ok(Some((first, 23))));
+        let bare = InitialMessage { sid: Sid(7), addresses: Vec::new() };
+        assert_eq!(InitialMessage::decode(&[0, 0, 0, 0, 0, 0, 0, 7, 1]), Ok(Some((bare, 8))));
         let raw = |version: i64, length: i32, text: &str| {
             let mut bytes = version.to_be_bytes().to_vec();
             bytes.extend(3i64.to_be_bytes());
             bytes.extend(length.to_be_bytes());
             bytes.extend(text.bytes());
-            Opening::decode(&bytes).map(|read| {
+            InitialMessage::decode(&bytes).map(|read| {
                 read.map(|(read, _)| {
                     read.addresses.iter().map(HostPort::to_string).collect::<Vec<_>>()
                 })

@@ -3,9 +3,9 @@
 //! but it makes no decisions.
 
 use crate::learner::{CatchUpTarget, Learners, Stage};
-use crate::lease::message::{Beat, Meaning};
+use crate::lease::message::{LeaseMessage, LeaseMessageKind};
 use crate::output::{ClientEvent, Output};
-use crate::packet::{self, Heartbeat, Packet, PacketKind, RequestData};
+use crate::packet::{self, LeaderFlags, Packet, PacketKind, RequestData};
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
 use crate::shared::{Shared, epoch_zxid};
@@ -31,17 +31,17 @@ struct Revalidation {
 }
 
 /// Returns the lease settings that an observer master sends to its observers.
-fn terms(is_leased: bool, is_stalled: bool) -> Heartbeat {
-    Heartbeat {
+fn terms(is_leased: bool, is_stalled: bool) -> LeaderFlags {
+    LeaderFlags {
         grants_leases: is_leased,
         asks_for_sessions: true,
         is_stalled,
-        ..Heartbeat::default()
+        ..LeaderFlags::default()
     }
 }
 
 /// The observers of an observer master, and what they wait for.
-pub(crate) struct Feeding {
+pub(crate) struct ObserverMaster {
     epoch: i64,
     /// The link to the leader.
     leader: LinkId,
@@ -54,10 +54,10 @@ pub(crate) struct Feeding {
     revalidations: VecDeque<Revalidation>,
     /// The last `Reported` message of each observer. It is held back until this server's next
     /// session report, which includes the observer's sessions and must arrive first.
-    ends_of_reports: BTreeMap<Sid, Beat>,
+    ends_of_reports: BTreeMap<Sid, LeaseMessage>,
 }
 
-impl Feeding {
+impl ObserverMaster {
     /// Begins to feed observers; `leader` is the link to the leader of `epoch`.
     pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
         let ping_ms = now_ms + shared.options.tick_ms / 2;
@@ -104,7 +104,7 @@ impl Feeding {
         self.observers.has_unleased()
     }
 
-    pub fn take_ends_of_reports(&mut self) -> BTreeMap<Sid, Beat> {
+    pub fn take_ends_of_reports(&mut self) -> BTreeMap<Sid, LeaseMessage> {
         std::mem::take(&mut self.ends_of_reports)
     }
 
@@ -164,8 +164,10 @@ impl Feeding {
                 }
             }
             (Stage::Serving, PacketKind::BEAT) => {
-                match Beat::of_packet(&packet).filter(|_| is_leased) {
-                    Some(beat @ Beat { meaning: Meaning::Reported { .. }, .. }) => {
+                match LeaseMessage::of_packet(&packet).filter(|_| is_leased) {
+                    Some(
+                        beat @ LeaseMessage { meaning: LeaseMessageKind::Reported { .. }, .. },
+                    ) => {
                         self.ends_of_reports.insert(self.observers[at].sid, beat);
                     }
                     Some(_) => shared.send(self.leader, packet),

@@ -59,7 +59,7 @@ pub enum DiskStep {
     /// replace the old history.
     CommitEpoch(i64),
     /// Truncate the log after this transaction, and rebuild the tree if it is ahead of it. Answered
-    /// by [`crate::Input::CutRefused`] if the log does not reach back so far, or has another
+    /// by [`crate::Input::TruncateRefused`] if the log does not reach back so far, or has another
     /// transaction there.
     Truncate(Milestone),
     /// Load the received snapshot of this zxid as the tree; a restart still finds the old history
@@ -72,8 +72,8 @@ pub enum DiskStep {
     /// Answer with [`crate::Input::Done`] and this number when everything before is durable. The
     /// numbers grow.
     Barrier(u64),
-    /// Continue after [`crate::Input::CutRefused`]: steps and appends between that truncation and
-    /// this one are not executed.
+    /// Continue after [`crate::Input::TruncateRefused`]: steps and appends between that truncation
+    /// and this one are not executed.
     Resume,
 }
 

@@ -69,7 +69,7 @@ kinds! {
     ACKEPOCH = 18,
     /// Leader to observer: a committed reconfiguration.
     INFORMANDACTIVATE = 19,
-    /// Both ways, only between servers that have agreed on leases: a [`crate::Beat`].
+    /// Both ways, only between servers that have agreed on leases: a [`crate::LeaseMessage`].
     BEAT = 1001,
     /// Both ways, only with [`LearnerInfo::takes_probes`]: a check before a leadership transfer.
     PROBE = 1002,
@@ -221,7 +221,7 @@ pub struct LearnerInfo {
     /// Whether the learner is an Oxkeeper server, which says so after the bytes that Java reads.
     pub is_ours: bool,
     /// The history of an Oxkeeper server. Those that write format 1 do not send it.
-    pub past: Option<Past>,
+    pub past: Option<HistorySummary>,
     /// Whether the learner holds a lease if its leader grants one. It says so after its history.
     pub takes_leases: bool,
     /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
@@ -233,7 +233,7 @@ pub(crate) const EXTENSION_MAGIC: &[u8] = b"oxkeeper";
 
 /// What an Oxkeeper learner says about its history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct HistorySummary {
     /// Whether the server has been part of an ensemble: it has led, or has caught up with a leader,
     /// in the current epoch.
     pub was_member: bool,
@@ -247,9 +247,9 @@ pub struct Past {
     pub begin: Option<Milestone>,
 }
 
-/// Whether the leader's history contains the learner's, as described by its [`Past`].
+/// Whether the leader's history contains the learner's, as described by its [`HistorySummary`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Answer {
+pub enum HistoryMatch {
     /// The leader's memory does not reach back far enough to tell.
     #[default]
     Unknown,
@@ -263,12 +263,12 @@ pub enum Answer {
 /// What an Oxkeeper leader adds to LEADERINFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderInfo {
-    /// As [`Past::was_member`].
+    /// As [`HistorySummary::was_member`].
     pub was_member: bool,
     /// Whether the leader is established, and needs no promise.
     pub is_established: bool,
     /// Whether the leader's history holds that of the learner.
-    pub answer: Answer,
+    pub answer: HistoryMatch,
     /// The writes of the ClickHouse Keeper extensions that the learner may send on this link. Their
     /// byte is left out if there are none, and Oxkeeper 0.1.0 ignores it.
     pub keeper_features: Features,
@@ -280,9 +280,9 @@ impl LeaderInfo {
         let added = data?.get(4..)?.strip_prefix(EXTENSION_MAGIC)?;
         let [was_member, is_established, answer, rest @ ..] = added else { return None };
         let answer = match answer {
-            1 => Answer::Holds,
-            2 => Answer::Lacks,
-            _ => Answer::Unknown,
+            1 => HistoryMatch::Holds,
+            2 => HistoryMatch::Lacks,
+            _ => HistoryMatch::Unknown,
         };
         Some(Self {
             was_member: *was_member != 0,
@@ -303,10 +303,10 @@ impl LeaderInfo {
     }
 }
 
-/// Oxkeeper's extension data in PING (to learners that sent their [`Past`]) and in UPTODATE (to
-/// learners that support leases). ZooKeeper neither sends nor reads data there.
+/// Oxkeeper's extension data in PING (to learners that sent their [`HistorySummary`]) and in
+/// UPTODATE (to learners that support leases). ZooKeeper neither sends nor reads data there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Heartbeat {
+pub struct LeaderFlags {
     /// PINGs come often, and followers agree to leave the leader soon after they end. Only leaders
     /// on Oxkeeper 0.1.0, which grant no leases, say that.
     pub is_frequent: bool,
@@ -322,7 +322,7 @@ pub struct Heartbeat {
     pub successor: Option<Sid>,
 }
 
-impl Heartbeat {
+impl LeaderFlags {
     const FREQUENT: u8 = 1;
     const SESSIONS: u8 = 2;
     const SUCCESSOR: u8 = 4;
@@ -362,7 +362,7 @@ impl Heartbeat {
 
 /// The data of a PING by which a follower asks its leader to transfer leadership to it. They are
 /// shorter than the entry of a session, so that [`decode_touched`] finds none. Only for leaders
-/// that send [`Heartbeat`]s.
+/// that send [`LeaderFlags`]s.
 pub const WANTS_TO_LEAD: &[u8] = b"lead";
 
 /// Writes milestones one after the other, as TRUNC and SNAP carry them to Oxkeeper learners.
@@ -389,7 +389,7 @@ const MILESTONE_BYTES: usize = 16;
 /// Stands for a missing milestone.
 const NO_MILESTONE: Milestone = Milestone { zxid: Zxid(-1), mark: Mark::UNKNOWN };
 
-impl Past {
+impl HistorySummary {
     const BYTES: usize = 9 + 3 * MILESTONE_BYTES;
 
     fn decode(data: &[u8]) -> Option<Self> {
@@ -432,13 +432,13 @@ impl LearnerInfo {
         let version =
             data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
         let added = data.get(20..).and_then(|rest| rest.strip_prefix(EXTENSION_MAGIC));
-        let flags = added.and_then(|added| added.get(Past::BYTES)).copied().unwrap_or(0);
+        let flags = added.and_then(|added| added.get(HistorySummary::BYTES)).copied().unwrap_or(0);
         Self {
             sid: long(0),
             protocol_version: version.unwrap_or(1),
             config_version: long(12),
             is_ours: added.is_some(),
-            past: added.and_then(Past::decode),
+            past: added.and_then(HistorySummary::decode),
             takes_leases: flags & 1 != 0,
             takes_probes: flags & 2 != 0,
         }
@@ -719,7 +719,7 @@ mod tests {
     #[test]
     fn a_leader_names_the_writes_of_keeper_only_if_it_has_some() {
         for (keeper_features, added) in [(Features::NONE, ""), (Features::WRITES, "38")] {
-            let answer = Answer::Holds;
+            let answer = HistoryMatch::Holds;
             let info =
                 LeaderInfo { was_member: true, is_established: false, answer, keeper_features };
             let bytes = hex(&format!("00010000 6f786b6565706572 01 00 01 {added}"));
@@ -735,7 +735,7 @@ mod tests {
         assert_eq!(decode_touched(Some(&encode_touched(&sessions).slice(..23))), sessions[..1]);
         assert_eq!(decode_touched(None), []);
         for (successor, length) in [(None, 1), (Some(Sid(-3)), 9)] {
-            let heartbeat = Heartbeat {
+            let heartbeat = LeaderFlags {
                 is_frequent: true,
                 grants_leases: true,
                 hands_over: successor.is_some(),
@@ -744,12 +744,12 @@ mod tests {
                 successor,
             };
             let data = heartbeat.encode();
-            assert_eq!((data.len(), Heartbeat::decode(Some(&data))), (length, Some(heartbeat)));
+            assert_eq!((data.len(), LeaderFlags::decode(Some(&data))), (length, Some(heartbeat)));
         }
-        assert_eq!((Heartbeat::decode(None), Heartbeat::decode(Some(&[]))), (None, None));
+        assert_eq!((LeaderFlags::decode(None), LeaderFlags::decode(Some(&[]))), (None, None));
         assert_eq!(
-            Heartbeat::decode(Some(&[4, 0])),
-            Some(Heartbeat::default()),
+            LeaderFlags::decode(Some(&[4, 0])),
+            Some(LeaderFlags::default()),
             "a successor that breaks off"
         );
         assert_eq!(decode_touched(Some(&Bytes::from_static(WANTS_TO_LEAD))), []);

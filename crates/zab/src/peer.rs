@@ -18,22 +18,22 @@ use crate::history::{End, History};
 use crate::leading::Leading;
 use crate::lease::timeout::LeaderPauses;
 use crate::masters::Masters;
-use crate::notification::{Doubt, Notification};
-use crate::observer_master::Feeding;
+use crate::notification::{Notification, Suspicion};
+use crate::observer_master::ObserverMaster;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
 use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
 use crate::vote::PeerState;
 use bytes::Bytes;
-use lease::failure_detection::Doubts;
-use lease::isolation::Prospects;
+use lease::failure_detection::Suspicions;
+use lease::isolation::Isolation;
 use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
 pub use lease::isolation::WITHOUT_PROSPECT_MS;
-pub use reload::{Tail, Tenure};
+pub use reload::{ServingState, Tail};
 
 pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
 pub use crate::options::{Durable, PeerOptions};
@@ -68,11 +68,11 @@ pub struct Peer {
     /// Since when this server has had no leader, milliseconds, and why.
     leaderless: Option<(u64, ElectionCause)>,
     /// What other members say about a leader that this server does not hear.
-    doubts: Doubts,
+    doubts: Suspicions,
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     pauses: LeaderPauses,
-    prospects: Prospects,
+    prospects: Isolation,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
     served: Option<(i64, bool)>,
     masters: Masters,
@@ -98,10 +98,10 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: None,
-            doubts: Doubts::default(),
+            doubts: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Prospects::default(),
+            prospects: Isolation::default(),
             served: None,
             masters: Masters::default(),
         }
@@ -137,10 +137,10 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: Some((now_ms, ElectionCause::Start)),
-            doubts: Doubts::default(),
+            doubts: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Prospects::default(),
+            prospects: Isolation::default(),
             served: None,
             masters: Masters::default(),
         };
@@ -164,7 +164,7 @@ impl Peer {
         }
         let is_tick = matches!(input, Input::Tick);
         match input {
-            Input::CutRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
+            Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
             Input::Tick => self.shared.awake.tick(now_ms),
             Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
             Input::HandOver { departure, .. } => self.is_retired |= departure == Departure::Stop,
@@ -249,7 +249,7 @@ impl Peer {
         }
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
-                if let Some(doubt) = Doubt::decode(&message) {
+                if let Some(doubt) = Suspicion::decode(&message) {
                     return self.hear_doubt(now_ms, from, doubt);
                 }
                 match Notification::decode(&message) {
@@ -449,7 +449,7 @@ impl Peer {
                 }
             }
             Input::LogSynced { through } => self.shared.history.note_durable(through),
-            Input::CutRefused => self.shared.cut_refused(),
+            Input::TruncateRefused => self.shared.cut_refused(),
             Input::LogRefused { from } => {
                 self.shared.history.withdraw(from, &mut self.shared.outputs);
             }
@@ -539,7 +539,7 @@ impl Peer {
         self.note_unreachable_leader(now_ms, reason);
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
-        self.doubts = Doubts::default();
+        self.doubts = Suspicions::default();
         let links: Vec<LinkId> = match &mut self.state {
             State::Leading(leading) => {
                 leading.end_probes(&mut self.shared);
@@ -547,7 +547,7 @@ impl Peer {
             }
             State::Following(following) => {
                 following.end_probes(&mut self.shared);
-                let observers = following.feeding().into_iter().flat_map(Feeding::links);
+                let observers = following.feeding().into_iter().flat_map(ObserverMaster::links);
                 following.link().into_iter().chain(observers).collect()
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => Vec::new(),

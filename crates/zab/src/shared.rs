@@ -2,12 +2,12 @@
 
 use crate::config::{Config, MemberRole};
 use crate::history::{End, History};
-use crate::lease::state::Vitals;
-use crate::lease::timeout::Awake;
+use crate::lease::state::Leases;
+use crate::lease::timeout::PauseTracker;
 use crate::lineage::compare_histories;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
-use crate::packet::{LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, Past};
+use crate::packet::{HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind};
 use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::waiting::{Applicant, Obstacle};
@@ -51,8 +51,8 @@ pub(crate) struct Shared {
     pub successor: Option<Sid>,
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
-    pub awake: Awake,
-    pub vitals: Arc<Vitals>,
+    pub awake: PauseTracker,
+    pub vitals: Arc<Leases>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
     pub accepted: i64,
@@ -75,7 +75,7 @@ pub(crate) struct Shared {
     /// missing.
     pub is_allowed_by_operator: bool,
     /// What the election has heard of other voters, for a new server.
-    pub heard: Heard,
+    pub heard: VoterSummary,
     /// The role ends because the leader lacks what is committed here: the election must not choose
     /// it again.
     pub refuses_leader: bool,
@@ -126,8 +126,8 @@ impl Shared {
             designated: None,
             successor: None,
             is_stopping: false,
-            awake: Awake::default(),
-            vitals: Vitals::new(options.me),
+            awake: PauseTracker::default(),
+            vitals: Leases::new(options.me),
             options,
             config,
             history,
@@ -140,7 +140,7 @@ impl Shared {
             announced: Some(0),
             standing: durable.standing,
             is_allowed_by_operator: durable.is_counted,
-            heard: Heard::default(),
+            heard: VoterSummary::default(),
             refuses_leader: false,
             pause_ms: 0,
             has_diverged: durable.has_diverged,
@@ -477,19 +477,25 @@ impl Shared {
     }
 
     /// Returns what this server tells a leader about its history.
-    pub fn past(&self) -> Past {
+    pub fn past(&self) -> HistorySummary {
         let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
         let begin =
             match self.history.begins().of_epoch(last_committed.unwrap_or(last).zxid.epoch()) {
                 EpochBegin::At(begin) => Some(begin),
                 _ => None,
             };
-        Past { was_member: self.was_member(), current: self.current, last, last_committed, begin }
+        HistorySummary {
+            was_member: self.was_member(),
+            current: self.current,
+            last,
+            last_committed,
+            begin,
+        }
     }
 
     /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
     /// past.
-    pub fn leader_info(&self, past: Option<&Past>, is_established: bool) -> Bytes {
+    pub fn leader_info(&self, past: Option<&HistorySummary>, is_established: bool) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(past) = past else { return Bytes::from_static(&VERSION) };
         let answer = compare_histories(&self.history, past, is_established);
@@ -506,7 +512,7 @@ impl Shared {
 
 /// What a new server has heard of the other voters (`newcomer-waits`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct VoterSummary {
     /// A voter has offered a later history than the leader's since this server started.
     pub is_outbid: bool,
     /// Every voter has been heard in this election, none with a gap in its history.

@@ -9,7 +9,8 @@ use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Standing, Zxid};
 use oxkeeper_zab::packet::{
-    self, Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Past, RequestData, encode_milestones,
+    self, HistoryMatch, HistorySummary, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, RequestData,
+    encode_milestones,
 };
 use oxkeeper_zab::{
     ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LearnerPort, LinkId, Member,
@@ -490,7 +491,7 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     server.promises(5);
     server.hears_plain(PacketKind::TRUNC, z(2, 1));
     server.proposed(z(3, 1));
-    assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
+    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
     assert_eq!(server.link_up(), ["FOLLOWERINFO 5:0 86 bytes"]);
     assert_eq!(
@@ -963,11 +964,11 @@ fn another_history_is_replaced_and_not_continued() {
         (Mark::UNKNOWN, Mark(7), "1> job 2:3 snap=false files=2:3 cached=[] through=2:3"),
     ] {
         let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
-        let past = Past {
+        let past = HistorySummary {
             was_member: true,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark },
-            ..Past::default()
+            ..HistorySummary::default()
         };
         let info = LearnerInfo {
             sid: Some(1),
@@ -1234,11 +1235,11 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
         server.give(Input::LinkUp { link: LinkId(2) });
         server.from(2, packet)
     };
-    let member = Past {
+    let member = HistorySummary {
         was_member: true,
         current: 2,
         last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
-        ..Past::default()
+        ..HistorySummary::default()
     };
     // A server with an unknown or later history deposes no leader (`stranger-deposes-nobody`).
     let mut server = established(500);
@@ -1255,7 +1256,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
     );
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, promised(2, Some(Past { current: 6, ..member }))),
+        comes(&mut server, promised(2, Some(HistorySummary { current: 6, ..member }))),
         ["2> LEADERINFO 3:0 15 bytes"]
     );
     let mut server = established(500);
@@ -1353,7 +1354,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
     let says = |was_member, is_established| {
-        let (answer, keeper_features) = (Answer::Unknown, Features::NONE);
+        let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
         leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
     };
     let mut server = newcomer((z(2, 3), 2));
@@ -1378,11 +1379,11 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
-        let past = Past {
+        let past = HistorySummary {
             was_member,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
-            ..Past::default()
+            ..HistorySummary::default()
         };
         let info = LearnerInfo {
             sid: Some(1),
@@ -1422,7 +1423,7 @@ fn a_learner_keeps_what_is_committed() {
     let lacks = LeaderInfo {
         was_member: true,
         is_established: true,
-        answer: Answer::Lacks,
+        answer: HistoryMatch::Lacks,
         keeper_features: Features::NONE,
     };
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
@@ -1491,7 +1492,7 @@ fn a_refused_truncation_forgets_no_proposal() {
     server.give(Input::LinkDown { link: server.dialled });
     assert_eq!(returns(&mut server), ["ACKEPOCH 5:1 -1"]);
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 3)), ["truncate 2:3"]);
-    assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
+    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     let link = server.dialled;
     server.link_up();
     server.give(Input::LinkDown { link });
@@ -1755,7 +1756,7 @@ fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them(
         };
         let mut server = learner_with(durable(z(2, 3), 2, 2), options);
         server.hears(of_leader.map_or(leader_info(5), |keeper_features| {
-            let (was_member, is_established, answer) = (true, true, Answer::Unknown);
+            let (was_member, is_established, answer) = (true, true, HistoryMatch::Unknown);
             leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
         }));
         server.done();
@@ -1767,7 +1768,8 @@ fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them(
 
         let of_java = info(PacketKind::OBSERVERINFO, 9, 2);
         let mut of_ours = LearnerInfo::decode(of_java.data.as_deref());
-        (of_ours.sid, of_ours.is_ours, of_ours.past) = (Some(8), true, Some(Past::default()));
+        (of_ours.sid, of_ours.is_ours, of_ours.past) =
+            (Some(8), true, Some(HistorySummary::default()));
         let of_ours = Packet { data: Some(of_ours.encode()), ..of_java.clone() };
         for (link, hello, bytes) in [(7, of_java, 4), (8, of_ours, 15 + u8::from(offered == all))] {
             server.give(Input::LinkUp { link: LinkId(link) });

@@ -4,10 +4,11 @@
 use bytes::Bytes;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
-use oxkeeper_zab::packet::{Heartbeat, LearnerInfo};
+use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
 use oxkeeper_zab::{
-    Beat, ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
-    Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid, encode_notification,
+    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LeaseMessage, LinkId,
+    Member, Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
+    encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -116,7 +117,7 @@ impl World {
 
     /// Exchanges the heartbeats and probes of the election connections.
     fn beat(&self) {
-        let deliver = |from: usize, beat: Beat| {
+        let deliver = |from: usize, beat: LeaseMessage| {
             let to = beat.to().0 as usize - 1;
             let arrives = !self.is_muted(from, to) && !self.asleep.contains(&to);
             let sender = Sid(from as i64 + 1);
@@ -192,7 +193,7 @@ impl World {
                 }
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =
-                        Heartbeat::decode(packet.data.as_deref()).and_then(|it| it.successor);
+                        LeaderFlags::decode(packet.data.as_deref()).and_then(|it| it.successor);
                     self.asleep.extend(named.map(|sid| sid.0 as usize - 1));
                 }
                 self.send(at, to, Input::Packet { link, packet });

@@ -35,7 +35,8 @@ use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use oxkeeper_zab::{
-    Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid,
+    Candidate, Config, Election, ElectionOptions, ElectionOutput, InitialMessage, LeaseMessage,
+    Notification, Sid,
 };
 use peak_alloc::PeakAlloc;
 use std::sync::Arc;
@@ -190,10 +191,10 @@ pub fn config(bytes: &[u8]) {
 /// The election port: the first message of a connection, a notification with its configuration, and
 /// an election that receives it. The first byte selects the sender and the delay.
 pub fn election(bytes: &[u8]) {
-    let _ = within(bytes, 64, Opening::decode);
+    let _ = within(bytes, 64, InitialMessage::decode);
     let Some((control, message)) = bytes.split_first() else { return };
-    if let Some(beat) = Beat::decode(&[b"beat", message].concat()) {
-        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
+    if let Some(beat) = LeaseMessage::decode(&[b"beat", message].concat()) {
+        assert_eq!(LeaseMessage::decode(&beat.encode()), Some(beat));
     }
     let read = within(message, 64, Notification::decode);
     if let Ok(Notification { config: Some(Ok(config)), .. }) = &read {

@@ -4,9 +4,9 @@ use crate::within;
 use hmac::{Hmac, Mac};
 use oxkeeper_java_text::pattern::Pattern;
 use oxkeeper_kerberos::{Kerberos, Profile};
-use oxkeeper_keystore::{AlternativeId, Certificate, NameKind, is_name};
+use oxkeeper_keystore::{Certificate, NameKind, SanIdentity, is_name};
 use oxkeeper_sasl::{
-    Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiative, Initiator, JaasFile,
+    Acceptor, DigestAcceptor, DigestInitiator, GssAcceptor, Initiator, InitiatorStep, JaasFile,
     KerberosLogin, Login, Members, PrincipalRules, Progress, QuorumAcceptor, QuorumInitiator,
     Refusal, Service, Unmapped, Users, Verdict,
 };
@@ -178,7 +178,7 @@ pub fn certificate(bytes: &[u8]) {
         static ANY: LazyLock<Pattern> = LazyLock::new(|| Pattern::new(".*").expect("a pattern"));
         for kind in (0..=8).filter_map(NameKind::of_number) {
             let choice =
-                AlternativeId { kind, matching: ANY.clone(), extracting: ANY.clone(), group: 0 };
+                SanIdentity { kind, matching: ANY.clone(), extracting: ANY.clone(), group: 0 };
             assert_ne!(choice.of(&certificate).as_deref(), Ok(""));
         }
         let _ = (certificate.names_host("localhost"), certificate.names_host("127.0.0.1"));
@@ -211,7 +211,7 @@ pub fn digest_login(bytes: &[u8]) {
     assert!(within(bytes, 8, |bytes| server.step(bytes)).is_err());
     let mut client = DigestInitiator::new(Service::Clients, "bob", "guess", None, [7; 30]);
     client.step(b"").expect("the beginning");
-    if let Ok(Initiative::Send(answer)) = within(bytes, 8, |bytes| client.step(bytes)) {
+    if let Ok(InitiatorStep::Send(answer)) = within(bytes, 8, |bytes| client.step(bytes)) {
         assert!(answer.len() <= 4 * bytes.len() + 400);
         assert!(client.step(bytes).is_err(), "the server has not proven itself");
     }

@@ -2,7 +2,7 @@
 
 use crate::within;
 use oxkeeper_proto::SessionId;
-use oxkeeper_store::session_notes::{Book, Note};
+use oxkeeper_store::session_notes::{Note, NoteIndex};
 
 /// A file of notes as it is, and with the right checksum before each line. Whatever is decoded is
 /// written as one line, which is decoded to the same note.
@@ -16,7 +16,7 @@ pub fn session_notes(bytes: &[u8]) {
     }
     for file in [bytes, &repaired] {
         within(file, 32, |file| {
-            let mut book = Book::default();
+            let mut book = NoteIndex::default();
             book.add(file.to_vec());
             book.notes(SessionId(1));
             for note in file.split(|byte| *byte == b'\n').filter_map(Note::decode) {

@@ -52,7 +52,7 @@ mod tests {
             write_record(&mut log, &[value; 41]);
             write_record(&mut log, &[3; 41]);
             log[offset..SECTOR_BYTES].fill(0);
-            let is_refused = matches!(decode_log(&log).1.end, LogEnd::Damaged(_));
+            let is_refused = matches!(decode_log(&log).1.end, LogEnd::Corrupt(_));
             assert_eq!(
                 has_lost_one_byte_with_its_sector(&log, offset),
                 is_refused,

@@ -50,7 +50,7 @@ use crate::reactors::Seen;
 use crate::told::{Pace, Told};
 use crate::trace::trace;
 use bytes::Bytes;
-use oxkeeper_ledger::{Arrival, LinkReader, Means, Served, synchronise_within};
+use oxkeeper_ledger::{Arrival, LinkReader, Served, SyncResources, synchronise_within};
 use oxkeeper_proto::lineage::Standing;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -62,7 +62,8 @@ use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{DiskRef, OpenOptions};
 use oxkeeper_zab::{
-    Beat, Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan, lease,
+    Config, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet, Role, Sid, SyncPlan,
+    lease,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -271,7 +272,7 @@ pub struct Cluster {
     election: BTreeMap<(usize, usize), InTransit<Bytes>>,
     held_back: BTreeMap<(usize, usize), Bytes>,
     /// The beats in transit, by receiver and sender.
-    beats: BTreeMap<(usize, usize), InTransit<Beat>>,
+    beats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
     /// The election connections carry no beats, although the links work.
     are_beats_lost: bool,
     physics: Physics,

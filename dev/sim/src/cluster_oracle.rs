@@ -352,7 +352,7 @@ impl ClusterOracle {
                     known.applied = known.log.last_key_value().map_or(base, |(zxid, _)| *zxid);
                 }
             }
-            Event::CutRefused => {
+            Event::TruncateRefused => {
                 let known = &mut self.members[member];
                 let mut cut = std::mem::take(&mut known.cut);
                 known.log.append(&mut cut);

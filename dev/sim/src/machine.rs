@@ -42,7 +42,7 @@ pub enum Death {
     /// The directory could not be opened, or the first snapshot not be written.
     Start(#[allow(dead_code, reason = "for the eye")] String),
     /// The directory is damaged.
-    Damaged(String),
+    Corrupt(String),
     /// The log is in doubt.
     Log(#[allow(dead_code, reason = "for the eye")] String),
 }
@@ -94,7 +94,7 @@ pub fn open_to(
     let opened =
         oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
             .map_err(|error| match error {
-                OpenError::Damaged(damaged) => Death::Damaged(damaged.to_string()),
+                OpenError::Corrupt(damaged) => Death::Corrupt(damaged.to_string()),
                 other => Death::Start(other.to_string()),
             })?;
     let mut tree = match opened.snapshot {

@@ -13,7 +13,9 @@ use crate::strain::Strain;
 use crate::trace::trace;
 use bytes::Bytes;
 use oxkeeper_auth::Schemes;
-use oxkeeper_ledger::{Ledger, LedgerOptions, Received, Stepped, Stop, last_seen, show_members};
+use oxkeeper_ledger::{
+    Ledger, LedgerOptions, Received, StepOutcome, Stop, last_seen, show_members,
+};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{SessionId, Standing, Zxid};
 use oxkeeper_replica::apply::{Commit, Outcome, apply};
@@ -115,7 +117,7 @@ pub enum Event {
     /// A transaction was applied, with this digest after it.
     Applied(Zxid, Bytes, u64),
     /// A truncation was refused.
-    CutRefused,
+    TruncateRefused,
     /// The history is about to become that of the leader's epoch.
     EpochCommitted,
     /// The history is that of the leader's epoch, and durable.
@@ -219,7 +221,7 @@ impl Member {
                 reason if reason.contains("injected") || reason.contains("cannot be written") => {
                     Death::Start(reason)
                 }
-                reason => Death::Damaged(reason),
+                reason => Death::Corrupt(reason),
             }
         })?;
         if !begun.is_right {
@@ -655,9 +657,9 @@ impl Member {
         // Behind a refused truncation nothing is carried out until the core resumes.
         let is_passed_over = self.ledger.is_refusing();
         match self.ledger.step(step, received, self.tree.last_zxid()) {
-            Ok(Stepped::Unchanged) => {}
-            Ok(Stepped::Replaced(_)) if mutants::keeps_tree(step) => {}
-            Ok(Stepped::Replaced(tree)) => {
+            Ok(StepOutcome::Unchanged) => {}
+            Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
+            Ok(StepOutcome::Replaced(tree)) => {
                 self.tree = *tree;
                 if self.reconfig_enabled {
                     show_members(self.core.peer().me(), &self.members, &mut self.tree, now.wall_ms);
@@ -668,12 +670,12 @@ impl Member {
                     _ => Event::Rebuilt(zxid, digest),
                 });
             }
-            Ok(Stepped::Adopted(through)) => self.tree.expect_digest_at(through, None),
-            Ok(Stepped::CutRefused) => {
-                self.events.push(Event::CutRefused);
-                self.handle(now, vec![Input::CutRefused]);
+            Ok(StepOutcome::Adopted(through)) => self.tree.expect_digest_at(through, None),
+            Ok(StepOutcome::TruncateRefused) => {
+                self.events.push(Event::TruncateRefused);
+                self.handle(now, vec![Input::TruncateRefused]);
             }
-            Ok(Stepped::SnapshotRefused(reason)) => return Err(Death::Log(reason)),
+            Ok(StepOutcome::SnapshotRefused(reason)) => return Err(Death::Log(reason)),
             Err(error) => return Err(Death::Log(error.reason)),
         }
         if matches!(step, DiskStep::CommitEpoch(_)) && !is_passed_over {

@@ -216,7 +216,7 @@ impl Process {
 
     /// Notes that a full disk has space again.
     pub fn space_is_back(&mut self, now: Now) {
-        self.handle(now, vec![Input::SpaceIsBack]);
+        self.handle(now, vec![Input::DiskSpaceAvailable]);
     }
 
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.

@@ -5,14 +5,14 @@ use crate::strain::{self, Strain};
 use oxkeeper_auth::Schemes;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions};
-use oxkeeper_replica::flow::{Action, Eviction, Ledger, Output, Retained, SendAttempt};
+use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount, Retained, SendAttempt};
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::{FrontShared, Item};
 use oxkeeper_replica::reload::{self, State};
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Tail, Vitals};
+use oxkeeper_zab::{Leases, Tail};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -38,19 +38,19 @@ struct Outputs {
     by_slot: Vec<Output>,
     /// Stands for [`Strain::ballast_bytes`].
     ballast: Output,
-    ledger: Ledger,
+    ledger: OutputAccount,
     closes: Vec<u32>,
     resumes: Vec<u32>,
     kept_alive: Vec<Seen>,
 }
 
 impl Outputs {
-    fn new(ledger: Ledger) -> Self {
+    fn new(ledger: OutputAccount) -> Self {
         let (by_slot, ballast, closes, resumes, kept_alive) = Default::default();
         Self { by_slot, ballast, ledger, closes, resumes, kept_alive }
     }
 
-    fn output(&mut self, slot: u32) -> (&mut Output, &mut Ledger) {
+    fn output(&mut self, slot: u32) -> (&mut Output, &mut OutputAccount) {
         let slot = slot as usize;
         if self.by_slot.len() <= slot {
             self.by_slot.resize_with(slot + 1, Output::default);
@@ -193,7 +193,11 @@ impl Reactors {
             if strain.is_some() {
                 front.use_clock(strain::clock_us);
             }
-            Reactor { front, shared, outputs: Outputs::new(Ledger::new(&options.limits.unsent)) }
+            Reactor {
+                front,
+                shared,
+                outputs: Outputs::new(OutputAccount::new(&options.limits.unsent)),
+            }
         };
         let count = strain.as_ref().map_or(DEFAULT_FRONTS, |strain| strain.fronts);
         let all: Vec<_> = (0..count).map(reactor).collect();
@@ -311,7 +315,7 @@ impl Reactors {
     }
 
     /// Makes the reactors obey the lease of their member.
-    pub fn obey(&mut self, vitals: &Vitals) {
+    pub fn obey(&mut self, vitals: &Leases) {
         self.all.iter_mut().for_each(|reactor| reactor.front.obey(vitals.lease()));
     }
 

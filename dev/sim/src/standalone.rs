@@ -252,11 +252,11 @@ impl Standalone {
                     self.report.starts += 1;
                     return true;
                 }
-                Err(Death::Damaged(reason)) if is_undecidable(&self.disk, &reason) => {
+                Err(Death::Corrupt(reason)) if is_undecidable(&self.disk, &reason) => {
                     self.report.undecided += 1;
                     return false;
                 }
-                Err(Death::Damaged(reason)) => {
+                Err(Death::Corrupt(reason)) => {
                     panic!("seed {}: nothing rots here, and yet: {reason}", self.seed)
                 }
                 Err(death) => {

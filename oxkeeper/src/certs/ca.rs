@@ -45,7 +45,7 @@ pub struct Holder {
     pub other_names: Vec<String>,
 }
 
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate.
     pub pem: String,
@@ -53,7 +53,7 @@ pub struct Authority {
     pub ends: i64,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a CA with a new key. Times are in seconds since 1970.
     pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;

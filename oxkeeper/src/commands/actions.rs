@@ -293,7 +293,8 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
         }
         let is_member = matches.get_flag("member")
             || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
-        let may_hold = restore::Found { epochs: is_member, state: matches.get_flag("move-aside") };
+        let may_hold =
+            restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
         restored.notes.clear();
         let progress = Progress::step("Writing and verifying the snapshot");
         let written = restore::write(&mut restored, &to, may_hold)?;

@@ -132,7 +132,7 @@ fn of_gap(gap: &Gap) -> Value {
     let cause = match gap.cause {
         Cause::Missing => "missing",
         Cause::Purged(_) => "purged",
-        Cause::Damaged { .. } => "damaged",
+        Cause::Corrupt { .. } => "damaged",
         Cause::Fork(_) => "fork",
     };
     json!({

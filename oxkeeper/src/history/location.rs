@@ -12,12 +12,12 @@ use oxkeeper_store::{Directories, RealDisk};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub struct Place {
+pub struct Location {
     pub source: Source,
     directories: Directories,
 }
 
-impl Place {
+impl Location {
     pub fn find(matches: &ArgMatches) -> Result<Self, Failure> {
         let path = |name| matches.get_one::<PathBuf>(name);
         let directories = match (path("config"), path("from")) {

@@ -9,7 +9,7 @@ mod text;
 use crate::calendar::Local;
 use crate::{output, when};
 use clap::ArgMatches;
-use location::Place;
+use location::Location;
 use oxkeeper_cli::export;
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
@@ -48,7 +48,7 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     path::validate(path).map_err(|error| {
         Failure::usage(format!("Invalid znode path {}: {error}", text::one_line(path)))
     })?;
-    let place = Place::find(matches)?;
+    let place = Location::find(matches)?;
     let progress = &Progress::bytes("Searching");
     let proceed = || {
         // The budget is asked after each MiB.
@@ -59,21 +59,21 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     let history = History::open(&place.source, budget).map_err(|e| place.failure(&e))?;
     place.check_label(&history)?;
     let first = history.beginning().map_err(|error| place.failure(&error))?;
-    let question = Question { matches, path, place, history, first, local: Local::new(), progress };
+    let question = Search { matches, path, place, history, first, local: Local::new(), progress };
     if matches.get_flag("export") { question.export() } else { question.list() }
 }
 
-struct Question<'a> {
+struct Search<'a> {
     matches: &'a ArgMatches,
     path: &'a str,
-    place: Place,
+    place: Location,
     history: History<'a>,
     first: Option<Moment>,
     local: Local,
     progress: &'a Progress,
 }
 
-impl Question<'_> {
+impl Search<'_> {
     fn when(&self, option: &str) -> Result<Option<Bound>, Failure> {
         let Some(given) = self.matches.get_one::<String>(option) else { return Ok(None) };
         // An unreadable log is reported by the search itself.
@@ -138,7 +138,7 @@ impl Question<'_> {
         let searched = self.history.search(query, |entry| {
             match &entry {
                 Entry::Event(event) => (events, newest) = (events + 1, Some(event.zxid)),
-                Entry::Gap(gap @ Gap { cause: Cause::Damaged { .. }, .. }) => {
+                Entry::Gap(gap @ Gap { cause: Cause::Corrupt { .. }, .. }) => {
                     damage.get_or_insert_with(|| gap.to_string());
                 }
                 Entry::Gap(_) | Entry::Note(_) => {}

@@ -18,7 +18,7 @@ const SESSION_TIMEOUT_MS: i32 = 4000;
 
 /// The answers of one member.
 #[derive(Debug)]
-pub struct Seen {
+pub struct ServerInfo {
     /// Its client address, and its name in the report.
     pub address: String,
     /// As [`version`] returns it.
@@ -36,16 +36,16 @@ pub struct Seen {
 
 /// Why a member has not answered.
 #[derive(Debug)]
-pub struct Silence {
+pub struct ProbeFailure {
     pub reason: String,
     /// Whether its election port is open.
     pub may_run: bool,
 }
 
 /// Asks a member on its client port, if that is known.
-pub fn ask(member: &Member, client_port: Option<u16>) -> Result<Seen, Silence> {
+pub fn ask(member: &Member, client_port: Option<u16>) -> Result<ServerInfo, ProbeFailure> {
     let Some(own) = member.addresses.first() else {
-        return Err(Silence { reason: "it has no address".to_owned(), may_run: true });
+        return Err(ProbeFailure { reason: "it has no address".to_owned(), may_run: true });
     };
     let client = member.client.as_ref().filter(|client| !client.is_wildcard());
     let host = client.map_or(&own.host, |client| &client.host);
@@ -53,7 +53,7 @@ pub fn ask(member: &Member, client_port: Option<u16>) -> Result<Seen, Silence> {
     let srvr = four_letter::ask(host, port, "srvr", TIMEOUT)
         .map_err(|failure| silence(own, &failure.message))?;
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
-    let mut seen = Seen {
+    let mut seen = ServerInfo {
         address: four_letter::joined(host, port),
         version: version(&srvr).to_owned(),
         mode: field("Mode"),
@@ -70,7 +70,7 @@ pub fn ask(member: &Member, client_port: Option<u16>) -> Result<Seen, Silence> {
     Ok(seen)
 }
 
-fn silence(member: &MemberAddress, failure: &str) -> Silence {
+fn silence(member: &MemberAddress, failure: &str) -> ProbeFailure {
     let may_run = (member.host.as_str(), member.election_port).to_socket_addrs().is_ok_and(
         |mut addresses| {
             addresses.any(|address| TcpStream::connect_timeout(&address, TIMEOUT).is_ok())
@@ -81,7 +81,7 @@ fn silence(member: &MemberAddress, failure: &str) -> Silence {
     } else {
         "is also closed: the server is down or unreachable from this host"
     };
-    Silence {
+    ProbeFailure {
         reason: format!("{failure}; its election port {} {state}", member.election()),
         may_run,
     }

@@ -18,7 +18,7 @@ pub enum Phase {
     /// The client has started TLS, so the connection moves to a handshake thread.
     Handshake,
     /// A four-letter command is being answered. Nothing more is read.
-    Word,
+    FourLetterCommand,
     /// The answer to a four-letter command is being sent.
     Answer,
     /// The connection is closed when everything has been sent.
@@ -42,7 +42,7 @@ impl Phase {
     pub fn ended(self) -> Self {
         match self {
             Self::Beginning | Self::Requests | Self::Handshake | Self::Closing => Self::Closing,
-            Self::Word | Self::Answer => Self::Answer,
+            Self::FourLetterCommand | Self::Answer => Self::Answer,
             Self::Lingering => Self::Lingering,
         }
     }

@@ -7,7 +7,7 @@
 
 use log::warn;
 use oxkeeper_monitor::four_letter::{Command, may_be_long};
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::{DescriptorSupply, Listener, Stream, end_input, peek};
 use std::collections::VecDeque;
 use std::io;
@@ -30,10 +30,10 @@ pub enum Arrival {
 /// Accepts the connections of one client port.
 #[derive(Default)]
 pub struct Reserve {
-    waiting: VecDeque<Unknown>,
+    waiting: VecDeque<Unclassified>,
 }
 
-struct Unknown {
+struct Unclassified {
     stream: Stream,
     peer: SocketAddr,
     supply: DescriptorSupply,
@@ -61,7 +61,7 @@ impl Reserve {
             if supply.admits_client() {
                 return Ok(Arrival::Connection(stream, peer));
             }
-            let new = Unknown { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
+            let new = Unclassified { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
             if !takes_words || supply.is_exhausted() {
                 return Ok(new.refuse());
             }
@@ -100,9 +100,9 @@ impl Reserve {
     }
 }
 
-impl Unknown {
+impl Unclassified {
     fn refuse(self) -> Arrival {
-        static REFUSED: Seldom = Seldom::new();
+        static REFUSED: SharedLogLimiter = SharedLogLimiter::new();
         if let Some(more) = REFUSED.allow() {
             warn!(
                 "Too many open files: closing the connection from /{} because {}. Find the host \

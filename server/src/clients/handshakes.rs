@@ -11,7 +11,7 @@ use crate::clients::deadlines::{ConnectionId, Deadlines};
 use crate::clients::tasks::{ReactorTask, Tasks};
 use crate::dispatch::services::Services;
 use crate::system::failure::Failure;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use crate::tls::{Context, Phase, PortMode, Session};
 use log::{debug, info, warn};
 use oxkeeper_monitor::four_letter::JavaAddress;
@@ -43,24 +43,24 @@ const BEGUN_PER_TURN: usize = 4;
 
 /// A handle for submitting connections to the pool.
 pub struct Handshakes {
-    threads: Vec<Arc<Queue<Guest>>>,
+    threads: Vec<Arc<Queue<PendingHandshake>>>,
     next: AtomicUsize,
     under_way: Arc<AtomicUsize>,
     most: usize,
 }
 
 /// A connection whose client begins with TLS.
-struct Guest {
+struct PendingHandshake {
     accepted: Accepted,
     /// Bytes that a reactor has already read to detect TLS.
     received: Vec<u8>,
-    _place: PlaceInCrowd,
+    _place: HandshakePermit,
 }
 
 /// Counts a handshake until it is dropped.
-struct PlaceInCrowd(Arc<AtomicUsize>);
+struct HandshakePermit(Arc<AtomicUsize>);
 
-impl Drop for PlaceInCrowd {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -91,7 +91,7 @@ impl Handshakes {
                 wakeup.clone(),
             );
             threads.spawn_until(
-                Place::Reactors,
+                ShutdownStage::Reactors,
                 &format!("TlsHandshake-{index}"),
                 move || wakeup.wake(),
                 move || thread.run(),
@@ -116,11 +116,12 @@ impl Handshakes {
     /// Begins a handshake, unless there are too many. `received` are bytes that have been read
     /// already.
     pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
-        let place = PlaceInCrowd(self.under_way.clone());
+        let place = HandshakePermit(self.under_way.clone());
         let before = self.under_way.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
         let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
-        if before >= self.most || thread.push(Guest { accepted, received, _place: place }).is_err()
+        if before >= self.most
+            || thread.push(PendingHandshake { accepted, received, _place: place }).is_err()
         {
             warn!(
                 "Too many concurrent TLS handshakes ({before}); closing the connection from {}",
@@ -149,7 +150,7 @@ struct Handshaker {
     x509: X509Scheme,
     recorder: Recorder,
     poll: Poll,
-    queue: Arc<Queue<Guest>>,
+    queue: Arc<Queue<PendingHandshake>>,
     wakeup: Arc<Wakeup>,
     clients: Vec<Option<Client>>,
     /// Clients whose handshakes have not started. Those in progress have priority, so that in a
@@ -167,7 +168,7 @@ struct Handshaker {
 
 /// A client in a handshake.
 struct Client {
-    guest: Guest,
+    guest: PendingHandshake,
     session: Session,
     /// Application data that the client sent right after its handshake.
     plain: Vec<u8>,
@@ -193,7 +194,7 @@ impl Handshaker {
         tasks: Tasks,
         context: Arc<Context>,
         poll: Poll,
-        queue: Arc<Queue<Guest>>,
+        queue: Arc<Queue<PendingHandshake>>,
         wakeup: Arc<Wakeup>,
     ) -> Self {
         Self {
@@ -263,7 +264,7 @@ impl Handshaker {
         }
     }
 
-    fn take_in(&mut self, mut guest: Guest) {
+    fn take_in(&mut self, mut guest: PendingHandshake) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.clients.push(None);
             self.clients.len() as u32 - 1
@@ -354,7 +355,7 @@ impl Handshaker {
     /// Gives an open connection to a reactor.
     fn admit(&mut self, client: Client) -> Result<(), String> {
         let Client { guest, session, plain, .. } = client;
-        let Guest {
+        let PendingHandshake {
             accepted: Accepted { mut stream, peer, admission, limits_later, is_by_secure_port, .. },
             ..
         } = guest;

@@ -4,7 +4,7 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
 use crate::system::failure::Failure;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::{error, info, warn};
 use oxkeeper_config::rate_limits::{self, RateLimitsError};
 use oxkeeper_proto::SessionId;
@@ -39,7 +39,9 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
     let rules = Ok(dispatcher.services.config.clients.rate_limits.clone());
     adopt(&dispatcher.reactors[0].limits.rates, &path, &rules);
     let dispatcher = dispatcher.clone();
-    threads.spawn(Place::Maintenance, "RateLimits", move || run(&dispatcher, &path)).map(drop)
+    threads
+        .spawn(ShutdownStage::Maintenance, "RateLimits", move || run(&dispatcher, &path))
+        .map(drop)
 }
 
 fn run(dispatcher: &Dispatcher, path: &Path) {

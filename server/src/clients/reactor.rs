@@ -28,8 +28,8 @@ use crate::clients::connection::{Accepted, Connection, Phase};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
 use crate::clients::sasl_pool::Step;
-use crate::clients::tasks::{Question, ReactorTask, Tasks};
-use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
+use crate::clients::tasks::{FourLetterRequest, ReactorTask, Tasks};
+use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::WAKE;
 use crate::dispatch::services::Services;
 use crate::system::clock;
@@ -89,7 +89,7 @@ impl Ports {
 /// Handles to the threads that do slow work for the reactors.
 #[derive(Clone)]
 pub struct Helpers {
-    pub words: Sender<Question>,
+    pub words: Sender<FourLetterRequest>,
     /// `None` if no port takes TLS.
     pub handshakes: Option<Arc<Handshakes>>,
     /// `None` if SASL steps never block.
@@ -211,7 +211,7 @@ impl Reactor {
         front: &mut Front,
         events: &Events,
         mut has_mail: bool,
-        tree: TreeOfTurn<'_>,
+        tree: LazyTreeGuard<'_>,
     ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
@@ -398,7 +398,7 @@ impl Reactor {
             let active_ms = connection.times.active_ms.max(self.delayed_ms);
             let end_ms = match connection.phase {
                 Phase::Handshake
-                | Phase::Word
+                | Phase::FourLetterCommand
                 | Phase::Answer
                 | Phase::Closing
                 | Phase::Lingering => active_ms + limit_ms,

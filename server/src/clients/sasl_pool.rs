@@ -6,10 +6,10 @@ use crate::dispatch::services::Services;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::warn;
 use oxkeeper_base::log_limiter::LogLimiter;
-use oxkeeper_replica::front::LoginStep;
+use oxkeeper_replica::front::SaslStep;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
@@ -20,7 +20,7 @@ const THREADS: usize = 4;
 /// at most one step pending.
 pub struct Step {
     pub reactor: usize,
-    pub step: LoginStep,
+    pub step: SaslStep,
 }
 
 /// Starts the threads if the SASL mechanism can block. They exit when the reactors drop the sender.
@@ -39,9 +39,11 @@ pub fn start(
     let steps = Arc::new(Mutex::new(steps));
     for index in 1..=THREADS {
         let (tasks, steps) = (tasks.clone(), steps.clone());
-        threads.spawn(Place::FourLetterWords, &format!("SaslLogin-{index}"), move || {
-            run(&tasks, &steps)
-        })?;
+        threads.spawn(
+            ShutdownStage::FourLetterCommands,
+            &format!("SaslLogin-{index}"),
+            move || run(&tasks, &steps),
+        )?;
     }
     Ok(Some(sender))
 }

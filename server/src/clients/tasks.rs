@@ -6,7 +6,7 @@ use crate::clients::deadlines::ConnectionId;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use oxkeeper_monitor::four_letter::Command;
 use oxkeeper_net::Queue;
-use oxkeeper_replica::front::LoginStep;
+use oxkeeper_replica::front::SaslStep;
 use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
@@ -26,7 +26,7 @@ pub enum ReactorTask {
         unsent: UnsentAnswer,
     },
     /// Answers a client after a step of its SASL exchange.
-    Login(LoginStep),
+    Login(SaslStep),
     /// Performs a reload step, and reports the work that is still in progress.
     Reload(ReloadStep, Sender<Unfinished>),
 }
@@ -73,7 +73,7 @@ pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
 
 /// A four-letter command from a connection.
 #[derive(Clone, Debug)]
-pub struct Question {
+pub struct FourLetterRequest {
     pub reactor: usize,
     pub connection: ConnectionId,
     pub command: Command,

@@ -10,7 +10,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_ledger::write_whole;
-use oxkeeper_monitor::health::{FileDamage, Repair};
+use oxkeeper_monitor::health::{FileCorruption, Repair};
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::is_no_space;
 use oxkeeper_store::integrity::{Damage, verify};
@@ -67,7 +67,7 @@ impl FileGuard {
             };
             if let Err(error) = outcome {
                 let repair = Repair::Failed(error.to_string());
-                services.health.set_file_damage(FileDamage { repair, ..found });
+                services.health.set_file_damage(FileCorruption { repair, ..found });
                 return Err(io::Error::other(format!("{damage}, and the repair failed: {error}")));
             }
         }
@@ -79,11 +79,11 @@ impl FileGuard {
                 && let Err(error) = self.store().restore_my_id(ensemble.my_id.0)
             {
                 let (what, repair) = ("myid is missing".into(), Repair::Failed(error.to_string()));
-                services.health.set_file_damage(FileDamage { what, repair, ..damage });
+                services.health.set_file_damage(FileCorruption { what, repair, ..damage });
                 return Err(io::Error::other(format!("cannot restore myid: {error}")));
             }
             let (since_ms, repair) = (clock::now_ms(), Repair::Done);
-            services.health.set_file_damage(FileDamage { since_ms, repair, ..damage });
+            services.health.set_file_damage(FileCorruption { since_ms, repair, ..damage });
             info!("Data files are intact again");
         }
         Ok(())
@@ -163,11 +163,11 @@ pub fn first_damage(dispatcher: &Dispatcher) -> Option<Damage> {
 }
 
 /// Reports damage in the log and in health. Also returns whether a repair was pending already.
-pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileDamage, bool) {
+pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileCorruption, bool) {
     let health = &dispatcher.services.health;
     let earlier = health.file_damage().filter(|it| it.repair != Repair::Done);
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
-    let found = FileDamage { what: damage.to_string(), since_ms, repair: Repair::Running };
+    let found = FileCorruption { what: damage.to_string(), since_ms, repair: Repair::Running };
     if earlier.is_none() {
         warn!("Data files are missing or corrupt: {damage}. Trying to repair them");
         health.set_file_damage(found.clone());

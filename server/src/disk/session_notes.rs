@@ -8,7 +8,7 @@ use log::warn;
 use oxkeeper_auth::{Identity, user_name};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::is_closer;
-use oxkeeper_replica::front::session_listener::{Sighting, Witness};
+use oxkeeper_replica::front::session_listener::{SessionEvent, SessionListener};
 use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
 use oxkeeper_store::{RealDisk, names};
 use std::net::SocketAddr;
@@ -21,10 +21,16 @@ use std::time::{Duration, UNIX_EPOCH};
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Converts connection events into session records.
-pub struct NoteTaker(pub Arc<Queue>);
+pub struct SessionRecorder(pub Arc<Queue>);
 
-impl Witness for NoteTaker {
-    fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]) {
+impl SessionListener for SessionRecorder {
+    fn see(
+        &self,
+        what: SessionEvent,
+        session: SessionId,
+        peer: SocketAddr,
+        identities: &[Identity],
+    ) {
         // `endsession` closes a session over an internal connection, which is not its client.
         if identities.iter().any(is_closer) {
             return;
@@ -36,10 +42,10 @@ impl Witness for NoteTaker {
             Client { address, identities: names.take(Client::MAX_IDENTITIES).collect() }
         };
         let fact = match what {
-            Sighting::Connected => Fact::Connected(client()),
-            Sighting::Identified => Fact::Identified(client()),
-            Sighting::Closed => Fact::Closed,
-            Sighting::Disconnected => Fact::Disconnected(address),
+            SessionEvent::Connected => Fact::Connected(client()),
+            SessionEvent::Identified => Fact::Identified(client()),
+            SessionEvent::Closed => Fact::Closed,
+            SessionEvent::Disconnected => Fact::Disconnected(address),
         };
         self.0.push(&Note { session, time_ms: clock::now().wall_ms, fact });
     }

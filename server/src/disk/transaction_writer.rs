@@ -20,7 +20,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{error, info, warn};
 use oxkeeper_config::dynamic::DynamicFiles;
-use oxkeeper_ledger::{Ledger, Stepped};
+use oxkeeper_ledger::{Ledger, StepOutcome};
 use oxkeeper_monitor::metrics::{Batch, Counter, Lasting, Recorder, Stage, Summary};
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
@@ -48,7 +48,7 @@ const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
 /// writing theirs at the same time.
-struct SnapshotPace {
+struct SnapshotSchedule {
     txns: u64,
     /// Transactions since the snapshot that is being written became due.
     skipped_txns: u64,
@@ -64,7 +64,7 @@ struct SnapshotPace {
     rollback: RollbackSnapshot,
 }
 
-impl SnapshotPace {
+impl SnapshotSchedule {
     fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
         let half = u64::from(snap_count / 2).max(1);
         self.txns_due = half + self.random() % half;
@@ -185,7 +185,7 @@ impl TransactionWriter {
         }
     }
 
-    fn begin_pace(&mut self) -> SnapshotPace {
+    fn begin_pace(&mut self) -> SnapshotSchedule {
         let replayed = Backlog::from(self.replayed);
         // A standalone server has already started a snapshot that covers them.
         let (Backlog { txns, bytes }, covered) = match self.dispatcher.links {
@@ -194,7 +194,7 @@ impl TransactionWriter {
         };
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let config = &self.dispatcher.services.config;
-        let mut pace = SnapshotPace {
+        let mut pace = SnapshotSchedule {
             txns,
             skipped_txns: 0,
             bytes_at_last,
@@ -210,7 +210,7 @@ impl TransactionWriter {
     }
 
     /// Appends these transactions, fsyncs once, and reports them as durable.
-    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotPace) {
+    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotSchedule) {
         if entries.is_empty() || self.ledger.is_refusing() {
             return entries.clear();
         }
@@ -307,7 +307,7 @@ impl TransactionWriter {
                     self.dispatcher.refuse_log(entries[0].zxid);
                     if self.wait_for_space(MIN_FREE_BYTES) == Space::Free {
                         self.dispatcher
-                            .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
+                            .handle(self.dispatcher.services.now(), [Input::DiskSpaceAvailable]);
                         self.tell_health(Space::Free);
                     }
                     return Appended::No;
@@ -386,15 +386,15 @@ impl TransactionWriter {
         }
         let applied = dispatcher.tree().last_zxid();
         match self.ledger.step(step, received, applied) {
-            Ok(Stepped::Unchanged) => {}
-            Ok(Stepped::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(Stepped::Adopted(through)) => {
+            Ok(StepOutcome::Unchanged) => {}
+            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
+            Ok(StepOutcome::Adopted(through)) => {
                 dispatcher.tree_for_writing().expect_digest_at(through, None)
             }
-            Ok(Stepped::CutRefused) => {
-                dispatcher.handle(dispatcher.services.now(), [Input::CutRefused])
+            Ok(StepOutcome::TruncateRefused) => {
+                dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])
             }
-            Ok(Stepped::SnapshotRefused(reason)) => {
+            Ok(StepOutcome::SnapshotRefused(reason)) => {
                 error!("Sync with the leader aborted, local data unchanged: {reason}");
                 let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
                 dispatcher
@@ -433,7 +433,7 @@ impl TransactionWriter {
         drop(old);
     }
 
-    fn snapshot_if_due(&mut self, pace: &mut SnapshotPace) {
+    fn snapshot_if_due(&mut self, pace: &mut SnapshotSchedule) {
         let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
         // A joining member's tree may hold transactions that were never committed.
         if !self.dispatcher.services.status.get().is_serving() {

@@ -14,7 +14,7 @@ use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
-use crate::dispatch::watermarks::Hearing;
+use crate::dispatch::watermarks::InputWatermarks;
 use crate::dispatch::write_metrics::{
     ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
 };
@@ -72,7 +72,7 @@ pub struct Dispatcher {
     pub is_observing: AtomicBool,
     /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
-    pub hearing: Hearing,
+    pub hearing: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
     /// Threads that wait to change the tree.
@@ -123,12 +123,12 @@ impl DerefMut for RecordedCore {
 
 /// A lazily acquired read lock on the tree for one reactor turn. All reactors contend for the
 /// lock's cache line, so a turn locks only once unless a writer is waiting.
-pub struct TreeOfTurn<'a> {
+pub struct LazyTreeGuard<'a> {
     dispatcher: &'a Dispatcher,
     guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
 }
 
-impl<'a> TreeOfTurn<'a> {
+impl<'a> LazyTreeGuard<'a> {
     pub fn new(dispatcher: &'a Dispatcher) -> Self {
         Self { dispatcher, guard: None }
     }
@@ -178,7 +178,7 @@ impl Dispatcher {
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
             acks: AckClock::new(one_of),
-            hearing: Hearing::new(reactors.len(), links.is_some(), now_ms),
+            hearing: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
             waiters: Waiters::default(),
             ticker: OnceLock::new(),
             core: Mutex::new(RecordedCore {

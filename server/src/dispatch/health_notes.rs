@@ -8,7 +8,8 @@ mod progress;
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Health, Past, SyncFacts, assess,
+    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Health, HealthHistory, SyncFacts,
+    assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-pub use limits::{LimitNotes, Resources};
+pub use limits::{LimitObservations, Resources};
 
 /// Number of recent leader changes to remember.
 const MAX_TERMS: usize = 16;
@@ -36,10 +37,10 @@ const STALL_MS: u64 = 5_000;
 const BACKLOG_MS: u64 = 3_000;
 
 /// The health observations that the core does not track itself.
-pub struct HealthNotes {
+pub struct HealthObservations {
     pub started_ms: u64,
     pub awake: Awake,
-    pub limits: LimitNotes,
+    pub limits: LimitObservations,
     commits: Mutex<Commits>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
@@ -51,12 +52,12 @@ pub struct HealthNotes {
     leader_heard_ms: AtomicU64,
     /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
-    file_damage: Mutex<Option<FileDamage>>,
+    file_damage: Mutex<Option<FileCorruption>>,
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
     clock: Mutex<ClockLog>,
-    past: Mutex<Past>,
+    past: Mutex<HealthHistory>,
     /// The configuration at the last check, with wildcard addresses replaced by known hosts.
     reached: Mutex<Option<Config>>,
 }
@@ -82,12 +83,12 @@ struct ClockLog {
     before_ms: Option<i64>,
 }
 
-impl HealthNotes {
+impl HealthObservations {
     pub fn new(now_ms: u64, is_serving: bool) -> Self {
         Self {
             started_ms: now_ms,
             awake: Awake::new(now_ms),
-            limits: LimitNotes::default(),
+            limits: LimitObservations::default(),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
             backlog_until_ms: AtomicU64::new(0),
@@ -141,11 +142,11 @@ impl HealthNotes {
         noted(&self.disk_full_since_ms)
     }
 
-    pub fn file_damage(&self) -> Option<FileDamage> {
+    pub fn file_damage(&self) -> Option<FileCorruption> {
         unpoisoned(self.file_damage.lock()).clone()
     }
 
-    pub fn set_file_damage(&self, damage: FileDamage) {
+    pub fn set_file_damage(&self, damage: FileCorruption) {
         *unpoisoned(self.file_damage.lock()) = Some(damage);
     }
 
@@ -365,7 +366,7 @@ mod tests {
 
     #[test]
     fn the_shortest_way_counts_for_one_to_two_periods() {
-        let monitor = HealthNotes::new(START.mono_ms, true);
+        let monitor = HealthObservations::new(START.mono_ms, true);
         let ahead = |ms| unpoisoned(monitor.clock.lock()).facts(later(ms, 0)).ahead_ms;
         assert_eq!(ahead(0), None);
         monitor.transaction_came(START.mono_ms + 1, 700);
@@ -380,7 +381,7 @@ mod tests {
 
     #[test]
     fn the_time_without_service_is_noted() {
-        let monitor = HealthNotes::new(1_000, false);
+        let monitor = HealthObservations::new(1_000, false);
         assert_eq!(monitor.service_changed(true, 1_500), Some(500));
         assert_eq!(monitor.service_changed(true, 1_600), None);
         assert_eq!(monitor.service_changed(false, 2_000), None);
@@ -391,7 +392,7 @@ mod tests {
     #[test]
     fn only_a_leader_that_replaces_a_failed_one_counts() {
         use ElectionCause::{HandOver, LinkLost, Silence, Start};
-        let monitor = HealthNotes::new(0, false);
+        let monitor = HealthObservations::new(0, false);
         let found = [(1, Start), (1, LinkLost), (2, HandOver), (3, Silence), (3, Silence)];
         for (at_ms, (epoch, cause)) in (0..).zip(found) {
             monitor.leader_found(epoch, cause, at_ms);
@@ -401,7 +402,7 @@ mod tests {
 
     #[test]
     fn transactions_that_were_held_up_are_no_samples() {
-        let monitor = HealthNotes::new(START.mono_ms, true);
+        let monitor = HealthObservations::new(START.mono_ms, true);
         let packet = oxkeeper_zab::Packet::new(oxkeeper_zab::PacketKind::PING, Zxid(1));
         let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
         for (at_ms, ahead_ms) in [(15_000, None), (17_000, None), (19_000, Some(15_000))] {
@@ -416,7 +417,7 @@ mod tests {
 
     #[test]
     fn slow_syncs_belong_together_for_a_minute() {
-        let monitor = HealthNotes::new(0, true);
+        let monitor = HealthObservations::new(0, true);
         for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
             monitor.sync_begins(at_ms - 1);
             assert_eq!(noted(&monitor.sync_began_ms), Some(at_ms - 1));

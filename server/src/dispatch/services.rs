@@ -1,7 +1,7 @@
 //! State that all threads share besides the core and the tree: configuration, status, metrics, logs
 //! and files.
 
-use crate::dispatch::health_notes::HealthNotes;
+use crate::dispatch::health_notes::HealthObservations;
 use crate::dispatch::log_work::LogGate;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
@@ -36,7 +36,7 @@ pub struct Services {
     pub earlier_connections_end_ms: Option<i64>,
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
-    pub health: HealthNotes,
+    pub health: HealthObservations,
     /// [`ServerConfig::former_member`] at the start: a health check must not wait for the disk.
     pub former_member: Option<i64>,
     /// Counted by the core and read by the fronts.
@@ -82,7 +82,7 @@ impl Services {
             earlier_connections_end_ms: None,
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
-            health: HealthNotes::new(now_ms, config.ensemble.is_none()),
+            health: HealthObservations::new(now_ms, config.ensemble.is_none()),
             former_member: config.former_member(),
             reports: Arc::default(),
             dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),

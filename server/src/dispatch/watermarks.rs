@@ -18,7 +18,7 @@ const FULL_TURNS: u64 = 64;
 /// The watermark of one thread, which is its only writer. Aligned to avoid false sharing; x86
 /// fetches cache lines in pairs.
 #[repr(align(128))]
-struct Heard {
+struct Watermark {
     through_ms: AtomicU64,
     /// The beginning of a round that is not complete yet.
     began_ms: AtomicU64,
@@ -26,7 +26,7 @@ struct Heard {
     full_turns: AtomicU64,
 }
 
-impl Heard {
+impl Watermark {
     fn new(now_ms: u64) -> Self {
         Self { through_ms: now_ms.into(), began_ms: now_ms.into(), full_turns: 0.into() }
     }
@@ -36,17 +36,17 @@ impl Heard {
     }
 }
 
-pub struct Hearing {
-    reactors: Vec<Heard>,
+pub struct InputWatermarks {
+    reactors: Vec<Watermark>,
     /// `None` on a standalone server.
-    peers: Option<Heard>,
+    peers: Option<Watermark>,
 }
 
-impl Hearing {
+impl InputWatermarks {
     pub fn new(reactors: usize, is_member: bool, now_ms: u64) -> Self {
         Self {
-            reactors: (0..reactors).map(|_| Heard::new(now_ms)).collect(),
-            peers: is_member.then(|| Heard::new(now_ms)),
+            reactors: (0..reactors).map(|_| Watermark::new(now_ms)).collect(),
+            peers: is_member.then(|| Watermark::new(now_ms)),
         }
     }
 
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn the_slowest_thread_decides_unless_it_is_stuck() {
-        let hearing = Hearing::new(2, true, 100);
+        let hearing = InputWatermarks::new(2, true, 100);
         hearing.reactor_has_heard(0, 300, false);
         hearing.reactor_has_heard(1, 200, false);
         hearing.peers_begin_round(400);
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_reactor_with_full_batches_is_heard_later() {
-        let hearing = Hearing::new(1, false, 100);
+        let hearing = InputWatermarks::new(1, false, 100);
         (0..FULL_TURNS).for_each(|turn| hearing.reactor_has_heard(0, 200 + turn, true));
         assert_eq!(hearing.through_ms(500), 100);
         hearing.reactor_has_heard(0, 300, true);

@@ -8,7 +8,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_lag;
 use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
-use crate::system::pause_detector::Pulse;
+use crate::system::pause_detector::PauseDetector;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
@@ -78,7 +78,7 @@ impl Maintenance {
         let services = &dispatcher.services;
         dispatcher.tick_on_this_thread();
         let longest_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
-        let mut pulse = Pulse::new(
+        let mut pulse = PauseDetector::new(
             services.now().mono_ms,
             MAX_SLEEP_MS,
             u64::from(services.config.tick_time_ms),

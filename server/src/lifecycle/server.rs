@@ -19,21 +19,23 @@ use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
 use crate::lifecycle::listeners::{Listeners, port_of};
-use crate::lifecycle::reload::{End, Heritage, Load, Orders, Reloader, Running, Speed, Taken};
+use crate::lifecycle::reload::{
+    InheritedState, Load, PendingReload, Reloader, Running, SignalRequests, Speed, StopReason,
+};
 use crate::lifecycle::thread_dump;
 use crate::lifecycle::threads::{open_reactors, start_helpers, start_peers, start_reactors};
 use crate::operator::admin::{AdminServer, Attached};
-use crate::operator::client_admin::OnCall;
+use crate::operator::client_admin::ClientAdmin;
 use crate::operator::membership::Membership;
 use crate::operator::metrics_server::MetricsServer;
 use crate::operator::ports::Sockets;
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
-use crate::sasl::LoginBook;
+use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use crate::{sasl, tls};
 use log::{error, info, warn};
 use oxkeeper_auth::Schemes;
@@ -47,7 +49,7 @@ use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::request::Now;
-use oxkeeper_store::{Damaged, Store};
+use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Durable, Peer, Tail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -63,7 +65,7 @@ use std::time::Instant;
 pub fn serve(
     config: ServerConfig,
     reloader: Reloader,
-    heritage: Option<Heritage>,
+    heritage: Option<InheritedState>,
 ) -> Result<(), Failure> {
     let audit = AuditLog::open(&config.operator)
         .map_err(Failure::of("cannot open the audit log"))?
@@ -86,7 +88,7 @@ pub fn serve(
 struct Process {
     reloader: Reloader,
     /// The state inherited from a reload, until the first server instance takes it.
-    heritage: Option<Heritage>,
+    heritage: Option<InheritedState>,
     sockets: Sockets,
 }
 
@@ -174,7 +176,7 @@ impl OperatorPorts {
         snapshots: &SnapshotRequests,
         restore: &Arc<RestoreRequest>,
         tasks: &Tasks,
-        on_call: Arc<OnCall>,
+        on_call: Arc<ClientAdmin>,
     ) {
         if let Some(admin) = &self.admin {
             admin.attach(Attached::new(
@@ -204,7 +206,7 @@ impl OperatorPorts {
 struct Opened {
     begun: Instant,
     now: Now,
-    orders: Orders,
+    orders: SignalRequests,
     services: Arc<Services>,
     listeners: Listeners,
     core: Core,
@@ -213,9 +215,9 @@ struct Opened {
     snapshot_zxid: Option<Zxid>,
     replayed: Replayed,
     /// The state inherited from a reload, with the logged but unapplied transactions.
-    heritage: Option<(Heritage, Option<Tail>)>,
+    heritage: Option<(InheritedState, Option<Tail>)>,
     locks: Arc<LockingDisk>,
-    book: Arc<LoginBook>,
+    book: Arc<SaslRegistry>,
     speed: Speed,
 }
 
@@ -355,7 +357,7 @@ impl Opened {
             }
         };
         let log_wakeup =
-            Wakeup::of_thread(threads.spawn(Place::Log, "SyncThread:0", run_writer)?);
+            Wakeup::of_thread(threads.spawn(ShutdownStage::Log, "SyncThread:0", run_writer)?);
         let sockets = match &services.config.ensemble {
             Some(ensemble) => Some(
                 PeerSockets::open(ensemble, link_security, &services.metrics)
@@ -369,7 +371,7 @@ impl Opened {
         thread_dump::watch(&dispatcher);
         let (snapshots, files) = start_helpers(&mut threads, &dispatcher)?;
         let (zeros, zero_work) = mpsc::sync_channel(1);
-        threads.spawn(Place::LogSpace, "ZeroAhead", move || prepare_space(zero_work))?;
+        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || prepare_space(zero_work))?;
         let writer = TransactionWriter {
             dispatcher: dispatcher.clone(),
             ledger,
@@ -391,7 +393,7 @@ impl Opened {
         }
         let restore = Arc::new(RestoreRequest::new(orders.handle()));
         let tasks = tasks::queues(&dispatcher.reactors);
-        let on_call = OnCall::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        let on_call = ClientAdmin::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
         let membership = Membership::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
         operators.attach(&dispatcher, &snapshots, &restore, &tasks, on_call.clone());
         if installed.is_some() {
@@ -428,9 +430,9 @@ impl Opened {
 struct Server {
     running: Running,
     /// The remaining steps of the reload that started this server, if any.
-    taken: Option<Taken>,
+    taken: Option<PendingReload>,
     threads: ThreadGroup,
-    orders: Orders,
+    orders: SignalRequests,
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
@@ -446,7 +448,7 @@ struct Restored {
 
 impl Server {
     /// Handles reloads until a shutdown is requested. Does not return after a successful reload.
-    fn wait(&mut self, reloader: &Reloader) -> End {
+    fn wait(&mut self, reloader: &Reloader) -> StopReason {
         if let Some(taken) = self.taken.take() {
             taken.finish(&self.running, &mut self.orders);
         }
@@ -459,12 +461,12 @@ impl Server {
     }
 
     /// Ends all threads. Returns what the next server needs if a snapshot has been restored.
-    fn stop(self, end: End, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
+    fn stop(self, end: StopReason, operators: &OperatorPorts) -> Result<Option<Restored>, Failure> {
         let Self { running, threads, restore, notifier, membership, .. } = self;
         let Running { dispatcher, files, .. } = { running };
         let services = &dispatcher.services;
         let notifier = match end {
-            End::Signal(signal) => {
+            StopReason::Signal(signal) => {
                 drop(notifier);
                 info!("Signal {signal} received: shutting down");
                 services.audit.iter().for_each(|audit| audit.stopping());
@@ -474,7 +476,7 @@ impl Server {
                 leadership_transfer::before_stop(&dispatcher);
                 None
             }
-            End::Restore => {
+            StopReason::Restore => {
                 info!("Restarting the server to restore a snapshot");
                 Some(notifier)
             }
@@ -525,7 +527,7 @@ fn open_peer(
     replayed: Replayed,
     now: Now,
 ) -> Result<Option<Peer>, Failure> {
-    let unexpected = |damaged: Damaged| Failure::unexpected(damaged.to_string());
+    let unexpected = |damaged: Corrupt| Failure::unexpected(damaged.to_string());
     let Some(ensemble) = &mut config.ensemble else {
         store.epochs().load_alone(store.found(), store.logged()).map_err(unexpected)?;
         return Ok(None);

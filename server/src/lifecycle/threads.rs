@@ -8,7 +8,7 @@ use crate::clients::sasl_pool;
 use crate::clients::tasks::Tasks;
 use crate::disk::integrity::{FileGuard, SharedFileGuard};
 use crate::disk::milestones;
-use crate::disk::session_notes::{self, NoteTaker};
+use crate::disk::session_notes::{self, SessionRecorder};
 use crate::disk::snapshots::{SnapshotRequests, Snapshots};
 use crate::disk::streaming;
 use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
@@ -16,13 +16,13 @@ use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
 use crate::lifecycle::maintenance::Maintenance;
-use crate::operator::four_letter::FourLetterWords;
+use crate::operator::four_letter::FourLetterCommands;
 use crate::operator::limits;
 use crate::peers::{PeerSockets, Peers};
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use crate::tls;
 use oxkeeper_kernel::huge_pages;
 use oxkeeper_net::mio::Poll;
@@ -78,7 +78,9 @@ pub fn start_helpers(
 ) -> Result<(SnapshotRequests, SharedFileGuard), Failure> {
     let (requests, snapshots) = Snapshots::new();
     let for_snapshots = dispatcher.clone();
-    threads.spawn(Place::Snapshots, "Snapshot Thread", move || snapshots.run(&for_snapshots))?;
+    threads.spawn(ShutdownStage::Snapshots, "Snapshot Thread", move || {
+        snapshots.run(&for_snapshots)
+    })?;
     if let Some(links) = &dispatcher.links {
         // A strong reference would keep the dispatcher alive through its own links.
         let dispatcher = Arc::downgrade(dispatcher);
@@ -97,13 +99,13 @@ pub fn start_helpers(
     let close_channel = move || drop(unpoisoned(for_stop.milestones.lock()).take());
     let files = FileGuard::shared(dispatcher.clone(), requests.clone());
     let (for_milestones, guard) = (dispatcher.clone(), files.clone());
-    threads.spawn_until(Place::Milestones, "Milestones", close_channel, move || {
+    threads.spawn_until(ShutdownStage::Milestones, "Milestones", close_channel, move || {
         milestones::run(&for_milestones, &guard, &recorded)
     })?;
     start_session_notes(threads, dispatcher)?;
     let (end, ended) = mpsc::channel();
     threads.spawn_until(
-        Place::HugePages,
+        ShutdownStage::HugePages,
         "HugePages",
         move || drop(end),
         move || huge_pages::run(&ended),
@@ -116,13 +118,15 @@ fn start_session_notes(
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<(), Failure> {
     let queue = dispatcher.services.session_notes.clone();
-    let taker = Arc::new(NoteTaker(queue.clone()));
+    let taker = Arc::new(SessionRecorder(queue.clone()));
     for reactor in &dispatcher.reactors {
         unpoisoned(reactor.front.lock()).set_witness(taker.clone());
     }
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);
-    threads.spawn_until(Place::Milestones, "SessionNotes", move || queue.close(), run).map(drop)
+    threads
+        .spawn_until(ShutdownStage::Milestones, "SessionNotes", move || queue.close(), run)
+        .map(drop)
 }
 
 /// Starts the threads that serve clients. After a reload, `adopted` has the connections of each
@@ -136,12 +140,14 @@ pub fn start_reactors(
     client_tls: Option<&Arc<tls::Context>>,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
     let (questions, asked) = mpsc::channel();
-    let words = FourLetterWords::new(dispatcher.clone(), tasks.clone());
-    threads.spawn(Place::FourLetterWords, "CommandThread", move || words.run(&asked))?;
+    let words = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
+    threads.spawn(ShutdownStage::FourLetterCommands, "CommandThread", move || words.run(&asked))?;
     let maintenance = Maintenance::new(dispatcher.clone());
-    threads.spawn(Place::Maintenance, "SessionTracker", move || maintenance.run())?;
+    threads.spawn(ShutdownStage::Maintenance, "SessionTracker", move || maintenance.run())?;
     let services = dispatcher.services.clone();
-    threads.spawn(Place::Maintenance, "Resources", move || limits::watch_resources(&services))?;
+    threads.spawn(ShutdownStage::Maintenance, "Resources", move || {
+        limits::watch_resources(&services)
+    })?;
     crate::clients::rate_limits::start(threads, dispatcher)?;
     let handshakes = client_tls
         .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
@@ -173,7 +179,7 @@ pub fn start_reactors(
     let running = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
     for (number, (reactor, poll)) in (1..).zip(reactors) {
         let name = format!("NIOWorkerThread-{number}");
-        threads.spawn(Place::Reactors, &name, move || reactor.drive(poll))?;
+        threads.spawn(ShutdownStage::Reactors, &name, move || reactor.drive(poll))?;
     }
     Ok(running)
 }
@@ -192,12 +198,17 @@ pub fn start_peers(
         Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
     let election = beats.election.wakeup.clone();
     threads.spawn_until(
-        Place::Peers,
+        ShutdownStage::Peers,
         "Heartbeats",
         move || election.wake(),
         move || beats.run(),
     )?;
     threads
-        .spawn_until(Place::Peers, "QuorumPeer", move || wakeup.wake(), move || peers.run(tick_ms))
+        .spawn_until(
+            ShutdownStage::Peers,
+            "QuorumPeer",
+            move || wakeup.wake(),
+            move || peers.run(tick_ms),
+        )
         .map(drop)
 }

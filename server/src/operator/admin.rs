@@ -16,10 +16,10 @@ use crate::disk::restore;
 use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::services::Services;
-use crate::operator::client_admin::throttle::Gate;
-use crate::operator::client_admin::{self, OnCall, Operator, Order};
+use crate::operator::client_admin::throttle::Throttle;
+use crate::operator::client_admin::{self, ClientAdmin, EndAction, Operator};
 use crate::operator::health;
 use crate::operator::https;
 use crate::operator::limits::Audience;
@@ -86,9 +86,9 @@ pub struct Attached {
     views: Views,
     largest: console::Largest,
     history: console::History,
-    on_call: Arc<OnCall>,
+    on_call: Arc<ClientAdmin>,
     /// For searches in the logs.
-    searches: Gate,
+    searches: Throttle,
     barriers: console::Barriers,
     tasks: Tasks,
     snapshots: SnapshotRequests,
@@ -417,8 +417,8 @@ impl Handler for AdminServer {
             }
             Some(Route::LogLevel) => self.log_level(attached.as_deref(), request),
             Some(Route::MoveLeader) => self.move_leader(attached.as_deref(), request),
-            Some(Route::Disconnect) => order(attached.as_deref(), request, Order::Disconnect),
-            Some(Route::EndSession) => order(attached.as_deref(), request, Order::End),
+            Some(Route::Disconnect) => order(attached.as_deref(), request, EndAction::Disconnect),
+            Some(Route::EndSession) => order(attached.as_deref(), request, EndAction::End),
             _ if self.config.console_enabled => console::handle(
                 &self.page,
                 &self.config,
@@ -459,7 +459,7 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
     match attached {
         Some(attached) => {
             let ids = guard::caller(attached, request);
-            let audience = ids.as_deref().map_or(Audience::Stranger, Audience::Client);
+            let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
             health::check_for(&attached.dispatcher, audience)
         }
         None => Health::starting(
@@ -564,7 +564,11 @@ impl AdminServer {
             if !moves.allow(Instant::now()) {
                 return Err((429, "too many leadership transfers: try again in 10 s"));
             }
-            let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
+            let wish = if attached.dispatcher.leads() {
+                RequestedRole::Follow
+            } else {
+                RequestedRole::Lead
+            };
             info!("Leadership transfer requested by {}", request.peer);
             if !leadership_transfer::ask(&attached.dispatcher, wish) {
                 moves.take_back();
@@ -574,7 +578,7 @@ impl AdminServer {
                      or an Oxkeeper version without leadership transfer",
                 ));
             }
-            Ok(if wish == Wish::Lead { "this server" } else { "another server" })
+            Ok(if wish == RequestedRole::Lead { "this server" } else { "another server" })
         };
         answer(
             operate(attached, request, "moveLeader", change).map(|leader| LeaderMoved { leader }),
@@ -583,7 +587,7 @@ impl AdminServer {
 }
 
 /// Closes a connection or ends a session.
-fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Response {
+fn order(attached: Option<&Attached>, request: &Request, order: EndAction) -> Response {
     if request.method != "POST" {
         return refuse(405, "closing a connection or session requires POST").with("Allow", "POST");
     }
@@ -597,8 +601,8 @@ fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Respon
     );
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
     let StopQuery { session, address, now } = request.parameters();
-    let is_now = order == Order::End && now.as_deref() == Some("true");
-    let order = if is_now { Order::EndNow } else { order };
+    let is_now = order == EndAction::End && now.as_deref() == Some("true");
+    let order = if is_now { EndAction::EndNow } else { order };
     let target = session.or(address).unwrap_or_default();
     one_line(attached.on_call.order(&operator, admission, order, &target))
 }
@@ -673,7 +677,7 @@ impl Attached {
         tasks: Tasks,
         snapshots: SnapshotRequests,
         restore: Arc<RestoreRequest>,
-        on_call: Arc<OnCall>,
+        on_call: Arc<ClientAdmin>,
     ) -> Self {
         let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
         let history = console::History::start(&dispatcher);
@@ -684,7 +688,7 @@ impl Attached {
             history,
             largest: Default::default(),
             on_call,
-            searches: Gate::of_elapsed_time(),
+            searches: Throttle::of_elapsed_time(),
             barriers: Default::default(),
             tasks,
             snapshots,

@@ -24,22 +24,22 @@ pub mod throttle;
 mod who;
 
 pub use clients::may_see_clients;
-pub use end_session::{Operator, Order};
+pub use end_session::{EndAction, Operator};
 
 use crate::clients::tasks::Tasks;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::views::Views;
 use crate::peers::PeerSockets;
-use crate::peers::rpc::{Members, Missing};
+use crate::peers::rpc::{Members, RpcError};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use oxkeeper_admin_api::members::Request;
 use oxkeeper_admin_api::to_line;
 use oxkeeper_proto::SessionId;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use throttle::Gate;
+use throttle::Throttle;
 
 /// Queue capacity for CLI requests, and for queries from other servers.
 const MAX_WAITING: usize = 16;
@@ -55,20 +55,20 @@ impl Refusal {
 }
 
 /// What the AdminServer and the threads of this module share.
-pub struct OnCall {
+pub struct ClientAdmin {
     dispatcher: Arc<Dispatcher>,
     tasks: Tasks,
     views: Views,
     /// `None` on a standalone server.
     members: Option<Members>,
     /// Throttles requests from local callers.
-    gate: Gate,
+    gate: Throttle,
     /// Throttles queries from other servers.
-    answers: Gate,
+    answers: Throttle,
     endings: end_session::Endings,
 }
 
-impl OnCall {
+impl ClientAdmin {
     /// Starts the threads. Call it before the reactors run.
     ///
     /// # Errors
@@ -84,8 +84,8 @@ impl OnCall {
             tasks: tasks.clone(),
             views: Views::new(dispatcher.clone()),
             members: sockets.map(PeerSockets::members),
-            gate: Gate::of_processor_time(),
-            answers: Gate::of_processor_time(),
+            gate: Throttle::of_processor_time(),
+            answers: Throttle::of_processor_time(),
             endings: end_session::Endings::default(),
         });
         let inquiries = this.spawn(threads, "Inquiries", cli_requests::answer)?;
@@ -103,8 +103,10 @@ impl OnCall {
         }
         if dispatcher.services.config.operator.ends_sessions {
             let for_thread = this.clone();
-            let thread = threads
-                .spawn(Place::FourLetterWords, "Endings", move || end_session::run(&for_thread))?;
+            let thread =
+                threads.spawn(ShutdownStage::FourLetterCommands, "Endings", move || {
+                    end_session::run(&for_thread)
+                })?;
             this.endings.connect(thread);
         }
         Ok(this)
@@ -127,7 +129,7 @@ impl OnCall {
             }
         };
         threads.spawn_until(
-            Place::FourLetterWords,
+            ShutdownStage::FourLetterCommands,
             name,
             move || drop(for_stop.send(None)),
             run,
@@ -151,7 +153,7 @@ impl OnCall {
         // reachable.
         let answers =
             members.ask(&others, to_line(&Request::Serving).into(), || self.is_stopping());
-        let outside = [Err(Missing::Unreachable), Ok(b"false".to_vec())];
+        let outside = [Err(RpcError::Unreachable), Ok(b"false".to_vec())];
         let serves = |sid| {
             let mut answers = others.iter().zip(&answers);
             answers.any(|(other, answer)| *other == sid && !outside.contains(answer))

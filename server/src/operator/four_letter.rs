@@ -3,14 +3,14 @@
 //! queue behind them.
 
 use crate::clients::connection::UnsentAnswer;
-use crate::clients::tasks::{Question, ReactorTask, Tasks};
+use crate::clients::tasks::{FourLetterRequest, ReactorTask, Tasks};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::status::Status;
 use crate::operator::views::Views;
 use log::warn;
 use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, may_be_long, render};
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SendError};
@@ -25,21 +25,21 @@ const UNSENT_LIMIT_BYTES: usize = 64 << 20;
 /// Retry interval for those commands.
 const UNSENT_PAUSE: Duration = Duration::from_millis(5);
 
-pub struct FourLetterWords {
+pub struct FourLetterCommands {
     dispatcher: Arc<Dispatcher>,
     views: Views,
     tasks: Tasks,
     whitelist: Whitelist,
 }
 
-impl FourLetterWords {
+impl FourLetterCommands {
     pub fn new(dispatcher: Arc<Dispatcher>, tasks: Tasks) -> Self {
         let whitelist = dispatcher.services.config.four_letter_whitelist;
         Self { views: Views::new(dispatcher.clone()), dispatcher, tasks, whitelist }
     }
 
     /// Runs until all reactors have ended.
-    pub fn run(self, questions: &Receiver<Question>) {
+    pub fn run(self, questions: &Receiver<FourLetterRequest>) {
         let unsent = Arc::new(AtomicUsize::new(0));
         // Bounded, because each connection sends at most one command.
         let (to_long, long) = mpsc::channel();
@@ -65,7 +65,7 @@ impl FourLetterWords {
     }
 
     /// Replies once earlier answers have been read, unless the client has gone by then.
-    fn reply_in_turn(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
+    fn reply_in_turn(&self, question: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
         while question.alive.strong_count() > 0 && !self.dispatcher.services.is_stopping() {
             if unsent.load(Ordering::Relaxed) < UNSENT_LIMIT_BYTES {
                 return self.reply(question, unsent);
@@ -74,11 +74,11 @@ impl FourLetterWords {
         }
     }
 
-    fn reply(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
+    fn reply(&self, question: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
         let text = self.answer(question);
         let unsent = UnsentAnswer::new(unsent, text.len());
         let task = ReactorTask::Answer { connection: question.connection, text, unsent };
-        static DROPPED: Seldom = Seldom::new();
+        static DROPPED: SharedLogLimiter = SharedLogLimiter::new();
         if self.tasks[question.reactor].push(task).is_err()
             && let Some(more) = DROPPED.allow()
         {
@@ -90,7 +90,7 @@ impl FourLetterWords {
         }
     }
 
-    fn answer(&self, question: &Question) -> Vec<u8> {
+    fn answer(&self, question: &FourLetterRequest) -> Vec<u8> {
         let command = question.command;
         // ZooKeeper closes the connection on an unknown command.
         if command == Command::Ftfl && !self.dispatcher.services.config.clients.clickhouse_enabled {
@@ -113,8 +113,8 @@ impl FourLetterWords {
     /// Handles ClickHouse Keeper's leadership transfer commands, `rqld` and `ydld`.
     fn move_leader(&self, command: Command) -> Option<String> {
         let (wish, request) = match command {
-            Command::Rqld => (Wish::Lead, "leadership request"),
-            Command::Ydld => (Wish::Follow, "yield leadership request"),
+            Command::Rqld => (RequestedRole::Lead, "leadership request"),
+            Command::Ydld => (RequestedRole::Follow, "yield leadership request"),
             _ => return None,
         };
         let is_sent =
@@ -138,7 +138,7 @@ impl FourLetterWords {
             Ok(())
         });
         let rendered = render(command, view, &mut chunks).and_then(|()| chunks.finish());
-        static CUT_OFF: Seldom = Seldom::new();
+        static CUT_OFF: SharedLogLimiter = SharedLogLimiter::new();
         if rendered.is_err()
             && let Some(more) = CUT_OFF.allow()
         {
@@ -159,7 +159,7 @@ impl FourLetterWords {
     }
 
     /// Applies the side effects of a command.
-    fn carry_out(&self, question: &Question) {
+    fn carry_out(&self, question: &FourLetterRequest) {
         match question.command {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();

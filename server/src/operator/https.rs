@@ -7,7 +7,7 @@ use log::warn;
 use oxkeeper_auth::Identity;
 use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
 use oxkeeper_monitor::admin::http::TlsPort;
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 
 /// Returns the AdminServer's TLS settings, if enabled. As in ZooKeeper, it uses the quorum key
 /// store and trust store.
@@ -59,7 +59,7 @@ fn open(
 /// The handshake validated it against the quorum trust store. As in ZooKeeper, client identities
 /// must be trusted by the client trust store, so both must be the same file.
 pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
-    static OTHER_STORES: Seldom = Seldom::new();
+    static OTHER_STORES: SharedLogLimiter = SharedLogLimiter::new();
     if !trusts_clients(config) {
         if let Some(more) = OTHER_STORES.allow() {
             warn!(

@@ -33,7 +33,7 @@ pub enum Audience<'a> {
     /// Somebody who could connect as a client with these identities.
     Client(&'a [Identity]),
     /// A caller that no client port would accept.
-    Stranger,
+    Unauthorized,
 }
 
 impl Audience<'_> {
@@ -41,14 +41,14 @@ impl Audience<'_> {
         match self {
             Self::Operator => true,
             Self::Client(ids) => services.schemes.admits(ids),
-            Self::Stranger => false,
+            Self::Unauthorized => false,
         }
     }
 
     fn sees_path(self, services: &Services, tree: &Tree, path: &str) -> bool {
         match self {
             Self::Client(ids) => self.sees_clients(services) && may_find(services, tree, ids, path),
-            Self::Operator | Self::Stranger => self.sees_clients(services),
+            Self::Operator | Self::Unauthorized => self.sees_clients(services),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::peers::rpc::Members;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::{info, warn};
 use oxkeeper_auth::Identity;
 use oxkeeper_config::auto_reconfig;
@@ -76,7 +76,8 @@ impl Membership {
             drop(running);
         };
         // Stopped after the transaction writer, which stores the epochs.
-        let thread = threads.spawn_until(Place::Milestones, "Membership", note_stop, body)?;
+        let thread =
+            threads.spawn_until(ShutdownStage::Milestones, "Membership", note_stop, body)?;
         Ok(Some(Self { context, thread, exited }))
     }
 

@@ -5,7 +5,7 @@
 //! id. If the other side has the higher id, it closes the connection and connects back. Only the
 //! newest notification for a server is queued, and the last one is resent on a new connection.
 //!
-//! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Vitals` the
+//! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Leases` the
 //! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
 //! only that connection, and the limits below bound memory use.
 
@@ -25,7 +25,8 @@ use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{FlushOutcome, Wakeup, WriteBuffer};
 use oxkeeper_zab::{
-    ANONYMOUS, Beat, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid,
+    ANONYMOUS, Config, HostPort, InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES,
+    MAX_MESSAGE_BYTES, Sid,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read};
@@ -95,7 +96,7 @@ pub struct ElectionLinks {
     /// How long an open connection retransmits, if this server uses heartbeats.
     retransmit_limit: Option<Duration>,
     /// This server's own opening.
-    opening: Opening,
+    opening: InitialMessage,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
     /// With `oxkeeper.autoReconfig`, the servers in zoo.cfg. They count as members here.
@@ -116,9 +117,9 @@ pub struct ElectionLinks {
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
     /// The heartbeats of this turn, which bounds them.
-    beats: Vec<(Sid, Beat)>,
+    beats: Vec<(Sid, LeaseMessage)>,
     /// The RPC frames of this turn.
-    letters: Vec<(Sid, rpc_frame::Letter)>,
+    letters: Vec<(Sid, rpc_frame::RpcFrame)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     /// Servers that have refused a connection.
@@ -212,7 +213,7 @@ impl ElectionLinks {
             retransmit_limit: Some(ensemble.options.leader_silence_ms)
                 .filter(|silence_ms| *silence_ms > 0)
                 .map(|silence_ms| Duration::from_millis(silence_ms + RETRANSMIT_MS)),
-            opening: Opening { sid: ensemble.my_id, addresses: Vec::new() },
+            opening: InitialMessage { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
             listed: ensemble.listed.clone(),
             hosts: Vec::new(),
@@ -308,7 +309,7 @@ impl ElectionLinks {
 
     /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
     /// it.
-    pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
+    pub fn send_beat(&mut self, registry: &Registry, beat: &LeaseMessage, now_ms: u64) {
         let remote = self.remote(registry, beat.to());
         let Some(token) = remote.link else {
             if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) {
@@ -327,7 +328,7 @@ impl ElectionLinks {
 
     /// Returns the heartbeats since the last call, each with the server at the other end of its
     /// connection.
-    pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
+    pub fn take_beats(&mut self) -> Vec<(Sid, LeaseMessage)> {
         std::mem::take(&mut self.beats)
     }
 
@@ -693,8 +694,14 @@ impl ElectionLinks {
     }
 
     /// Decides by the number in its opening whether an accepted connection is kept.
-    fn identified(&mut self, registry: &Registry, token: Token, opening: Opening, now_ms: u64) {
-        let Opening { mut sid, addresses } = opening;
+    fn identified(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        opening: InitialMessage,
+        now_ms: u64,
+    ) {
+        let InitialMessage { mut sid, addresses } = opening;
         if sid == ANONYMOUS {
             sid = Sid(self.next_anonymous);
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
@@ -752,7 +759,7 @@ impl ElectionLinks {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
         if let Stage::Unidentified { .. } = link.stage {
             debug_assert!(link.input.len() <= 20 + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
-            let opening = Opening::decode(&link.input).map_err(|error| error.to_string())?;
+            let opening = InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
             let Some((opening, length)) = opening else { return Ok(()) };
             link.input.drain(..length);
             self.identified(registry, token, opening, now_ms);
@@ -772,11 +779,11 @@ impl ElectionLinks {
             let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
             let Some((message, behind)) = body.split_at_checked(length) else { break };
             rest = behind;
-            if let Some(beat) = Beat::decode(message) {
+            if let Some(beat) = LeaseMessage::decode(message) {
                 self.beats.push((peer, beat));
                 continue;
             }
-            if let Some(letter) = rpc_frame::Letter::decode(message) {
+            if let Some(letter) = rpc_frame::RpcFrame::decode(message) {
                 self.letters.push((peer, letter));
                 continue;
             }

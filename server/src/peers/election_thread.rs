@@ -5,12 +5,12 @@
 //! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.
 
 use super::election_links::ElectionLinks;
-use super::rpc::Questions;
+use super::rpc::RpcState;
 use super::{Host, WAKE};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Registry};
-use oxkeeper_zab::Vitals;
+use oxkeeper_zab::Leases;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -19,9 +19,9 @@ use std::time::Duration;
 pub struct SharedElection {
     links: Mutex<ElectionLinks>,
     registry: Registry,
-    /// Wakes the thread of [`Beats`].
+    /// Wakes the thread of [`ElectionThread`].
     pub wakeup: Arc<Wakeup>,
-    pub questions: Questions,
+    pub questions: RpcState,
 }
 
 impl SharedElection {
@@ -36,7 +36,7 @@ impl SharedElection {
         let (registry, wakeup) =
             (poll.registry().try_clone()?, Wakeup::of_poll(poll.registry(), WAKE)?);
         let links = Mutex::new(open(&registry, &wakeup));
-        Ok((Arc::new(Self { links, registry, wakeup, questions: Questions::default() }), poll))
+        Ok((Arc::new(Self { links, registry, wakeup, questions: RpcState::default() }), poll))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, ElectionLinks> {
@@ -51,16 +51,16 @@ impl SharedElection {
 }
 
 /// The thread.
-pub struct Beats {
+pub struct ElectionThread {
     pub host: Arc<dyn Host>,
     pub poll: Poll,
     pub election: Arc<SharedElection>,
-    pub vitals: Arc<Vitals>,
+    pub vitals: Arc<Leases>,
     /// Wakes the peer thread.
     pub peers: Arc<Wakeup>,
 }
 
-impl Beats {
+impl ElectionThread {
     /// Runs until the server stops.
     pub fn run(mut self) {
         let mut events = Events::with_capacity(256);

@@ -9,7 +9,7 @@ use super::progress::{Progress, progress_packet};
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_ledger::{
-    Means, Received, Served, SnapshotStream, SyncError, WaitForRoom, synchronise_within,
+    Received, Served, SnapshotStream, SyncError, SyncResources, WaitForRoom, synchronise_within,
 };
 use oxkeeper_monitor::metrics::{Counter, Metrics};
 use oxkeeper_net::{Queue, Wakeup};
@@ -231,7 +231,7 @@ impl Synchronisation {
         };
         let mut attempts = LOG_ATTEMPTS;
         loop {
-            let means = Means {
+            let means = SyncResources {
                 log_share: self.log_share,
                 waits_for_log: attempts > 0,
                 take: Some(&mut take),

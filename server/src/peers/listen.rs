@@ -4,7 +4,7 @@
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
 use log::warn;
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_net::{DescriptorSupply, Listener};
@@ -38,7 +38,7 @@ pub enum ListenEvent {
 
 /// Warns that an unidentified connection was evicted by a new one.
 pub fn note_replaced_stranger(address: SocketAddr) {
-    static REPLACED: Seldom = Seldom::new();
+    static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
     if let Some(more) = REPLACED.allow() {
         warn!(
             "Too many unidentified connections; closed the one from {address}. Let only members \
@@ -188,7 +188,7 @@ impl Listeners {
         registry: &Registry,
         now_ms: u64,
     ) -> Vec<(Connection, DescriptorSupply)> {
-        static NOT_ACCEPTED: Seldom = Seldom::new();
+        static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
         let mut accepted = Vec::new();
         let (mut count, mut most) = (0, usize::MAX);
         for port in &mut self.ports {

@@ -28,18 +28,18 @@ mod stages;
 pub mod traffic;
 mod transport;
 
-use crate::system::pause_detector::Pulse;
+use crate::system::pause_detector::PauseDetector;
 use connection::{Connection, SocketOptions, Tokens};
 use dial::{Attempts, DialEvent, DialOptions, Dialer};
 use election_links::{ElectionLinks, LinkChange};
-use election_thread::{Beats, SharedElection};
+use election_thread::{ElectionThread, SharedElection};
 use handshakes::{Finished, Handshakes, Port};
 use link::Link;
 use links::{Links, Task};
 use listen::{ListenEvent, ListenOptions, Listeners};
 use log::{debug, error, info, warn};
 use oxkeeper_config::EnsembleConfig;
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
@@ -47,7 +47,7 @@ use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::Store;
-use oxkeeper_zab::{ConfigStep, LinkId, PeerStep, Sid, Vitals};
+use oxkeeper_zab::{ConfigStep, Leases, LinkId, PeerStep, Sid};
 use readers::Readers;
 use security::LinkSecurity;
 use stages::{Greeting, Ready, Refused};
@@ -160,12 +160,12 @@ impl Peers {
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
-        vitals: Arc<Vitals>,
+        vitals: Arc<Leases>,
         store: Arc<Mutex<Store>>,
         longest_transaction: usize,
-    ) -> (Self, Beats) {
+    ) -> (Self, ElectionThread) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
-        let beats = Beats {
+        let beats = ElectionThread {
             host: host.clone(),
             poll: election_poll,
             election: election.clone(),
@@ -216,7 +216,7 @@ impl Peers {
     pub fn run(mut self, tick_ms: u32) {
         let host = self.host.clone();
         let mut events = Events::with_capacity(256);
-        let mut pulse = Pulse::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
+        let mut pulse = PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
         // The core of a member wants to elect at once.
         host.handle_inputs(host.now(), &mut self.inputs);
         while !host.is_stopping() {
@@ -422,7 +422,7 @@ impl Peers {
             }
         }
         for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
-            static TOO_MANY: Seldom = Seldom::new();
+            static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
             self.most_unidentified = supply.most_strangers(MAX_UNIDENTIFIED);
             // Links that claim to be learners could otherwise take the descriptors for files. The
             // configured members always have room, each also while its last link is still open.

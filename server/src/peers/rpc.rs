@@ -6,7 +6,7 @@
 
 use super::PeerSockets;
 use super::election_links::ElectionLinks;
-use super::election_links::rpc_frame::{Kind, Letter};
+use super::election_links::rpc_frame::{Kind, RpcFrame};
 use super::election_thread::SharedElection;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_millis(20);
 
 /// Why a member has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Missing {
+pub enum RpcError {
     Unreachable,
     /// It is connected and ignores the question.
     Silent,
@@ -49,7 +49,7 @@ pub enum Missing {
 }
 
 /// A question of another member.
-pub struct Asked {
+pub struct RpcRequest {
     pub from: Sid,
     id: u64,
     pub question: Bytes,
@@ -58,7 +58,7 @@ pub struct Asked {
 /// What the asking threads share with the election thread. Its lock comes after that of the
 /// connections.
 #[derive(Default)]
-pub struct Questions {
+pub struct RpcState {
     state: Mutex<State>,
     arrived: Condvar,
 }
@@ -67,18 +67,18 @@ pub struct Questions {
 struct State {
     last_id: u64,
     /// For each open question of ours, the latest RPC frame of each member.
-    open: BTreeMap<u64, BTreeMap<Sid, Letter>>,
+    open: BTreeMap<u64, BTreeMap<Sid, RpcFrame>>,
     held: VecDeque<(Sid, u64, Bytes)>,
     /// Handles a question without blocking, or returns false.
-    desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
+    desk: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
     /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
-    membership_desk: Option<Box<dyn Fn(Asked) -> bool + Send>>,
+    membership_desk: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
     /// The connection that a member had when it failed to take a question, and until when that
     /// counts.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
 }
 
-impl Questions {
+impl RpcState {
     /// Handles the RPC frames that have arrived. Never waits.
     pub(super) fn hear(&self, links: &mut ElectionLinks, registry: &Registry, now_ms: u64) {
         for (from, letter) in links.take_letters() {
@@ -92,19 +92,19 @@ impl Questions {
 }
 
 impl State {
-    fn hear(&mut self, from: Sid, letter: Letter) -> Option<Letter> {
+    fn hear(&mut self, from: Sid, letter: RpcFrame) -> Option<RpcFrame> {
         self.ignored.remove(&from);
         let id = letter.id;
         match letter.kind {
             Kind::Question => {
-                let asked = Asked { from, id, question: letter.content };
+                let asked = RpcRequest { from, id, question: letter.content };
                 let is_membership = asked.question.starts_with(MEMBERSHIP_PREFIX);
                 let desk = self.membership_desk.as_ref().filter(|_| is_membership);
                 let is_taken = desk.or(self.desk.as_ref()).is_some_and(|desk| desk(asked));
-                Some(Letter::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
+                Some(RpcFrame::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
             }
             Kind::More => {
-                Some(self.part(from, id, letter.offset).unwrap_or(Letter::new(Kind::Busy, id)))
+                Some(self.part(from, id, letter.offset).unwrap_or(RpcFrame::new(Kind::Busy, id)))
             }
             Kind::Taken | Kind::Busy | Kind::Part => {
                 self.open.get_mut(&id)?.insert(from, letter);
@@ -114,7 +114,7 @@ impl State {
     }
 
     /// Returns a part of a held answer, and forgets the answer with its last part.
-    fn part(&mut self, to: Sid, id: u64, offset: usize) -> Option<Letter> {
+    fn part(&mut self, to: Sid, id: u64, offset: usize) -> Option<RpcFrame> {
         let at = self.held.iter().position(|held| (held.0, held.1) == (to, id))?;
         let answer = self.held[at].2.clone();
         let end = offset + answer.len().checked_sub(offset)?.min(PART_BYTES);
@@ -122,24 +122,24 @@ impl State {
             self.held.remove(at);
         }
         let content = answer.slice(offset..end);
-        Some(Letter { offset, total: answer.len(), content, ..Letter::new(Kind::Part, id) })
+        Some(RpcFrame { offset, total: answer.len(), content, ..RpcFrame::new(Kind::Part, id) })
     }
 }
 
 /// The progress of a question to one member.
 struct Exchange {
     member: Sid,
-    unsent: Option<Letter>,
+    unsent: Option<RpcFrame>,
     /// The connection on which the question was sent.
     link: Option<Token>,
     is_taken: bool,
     deadline_ms: u64,
     received: Vec<u8>,
-    outcome: Option<Result<(), Missing>>,
+    outcome: Option<Result<(), RpcError>>,
 }
 
 impl Exchange {
-    fn receive(&mut self, letter: Letter, now_ms: u64) {
+    fn receive(&mut self, letter: RpcFrame, now_ms: u64) {
         (self.is_taken, self.deadline_ms) = (true, now_ms + PART_MS);
         let end = self.received.len() + letter.content.len();
         let fits = letter.offset == self.received.len()
@@ -150,19 +150,20 @@ impl Exchange {
             Kind::Part if fits => {
                 self.received.extend_from_slice(&letter.content);
                 self.outcome = (end == letter.total).then_some(Ok(()));
-                self.unsent = Some(Letter { offset: end, ..Letter::new(Kind::More, letter.id) });
+                self.unsent =
+                    Some(RpcFrame { offset: end, ..RpcFrame::new(Kind::More, letter.id) });
             }
             Kind::Part | Kind::Busy | Kind::Question | Kind::More => {
-                self.outcome = Some(Err(Missing::Busy))
+                self.outcome = Some(Err(RpcError::Busy))
             }
         }
     }
 
     fn give_up(&mut self) {
         self.outcome = Some(Err(match self.link {
-            _ if self.is_taken => Missing::Busy,
-            Some(_) => Missing::Silent,
-            None => Missing::Unreachable,
+            _ if self.is_taken => RpcError::Busy,
+            Some(_) => RpcError::Silent,
+            None => RpcError::Unreachable,
         }));
     }
 }
@@ -187,12 +188,12 @@ impl Members {
 
     /// Passes the questions of other members to `desk` from now on. It must not block, and returns
     /// false if it is busy.
-    pub fn take_questions(&self, desk: Box<dyn Fn(Asked) -> bool + Send>) {
+    pub fn take_questions(&self, desk: Box<dyn Fn(RpcRequest) -> bool + Send>) {
         self.state().desk = Some(desk);
     }
 
     /// As [`Self::take_questions`], for those that begin with [`MEMBERSHIP_PREFIX`].
-    pub fn take_membership_requests(&self, desk: Box<dyn Fn(Asked) -> bool + Send>) {
+    pub fn take_membership_requests(&self, desk: Box<dyn Fn(RpcRequest) -> bool + Send>) {
         self.state().membership_desk = Some(desk);
     }
 
@@ -206,7 +207,7 @@ impl Members {
         self.0.lock().addresses(sid)
     }
 
-    pub fn answer(&self, Asked { from, id, .. }: Asked, answer: Vec<u8>) {
+    pub fn answer(&self, RpcRequest { from, id, .. }: RpcRequest, answer: Vec<u8>) {
         let mut state = self.state();
         if state.held.len() >= MAX_HELD {
             state.held.pop_front();
@@ -225,7 +226,7 @@ impl Members {
         members: &[Sid],
         question: Bytes,
         is_stopping: impl Fn() -> bool,
-    ) -> Vec<Result<Vec<u8>, Missing>> {
+    ) -> Vec<Result<Vec<u8>, RpcError>> {
         let begun_ms = clock::now_ms();
         let id = {
             let mut state = self.state();
@@ -236,7 +237,10 @@ impl Members {
         };
         let begin = |member: &Sid| Exchange {
             member: *member,
-            unsent: Some(Letter { content: question.clone(), ..Letter::new(Kind::Question, id) }),
+            unsent: Some(RpcFrame {
+                content: question.clone(),
+                ..RpcFrame::new(Kind::Question, id)
+            }),
             link: None,
             is_taken: false,
             deadline_ms: begun_ms + ACCEPT_TIMEOUT_MS,
@@ -287,7 +291,7 @@ impl Members {
     }
 
     /// Waits a moment for RPC frames about a question, and returns them.
-    fn wait(&self, id: u64) -> BTreeMap<Sid, Letter> {
+    fn wait(&self, id: u64) -> BTreeMap<Sid, RpcFrame> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
         let waited = self.0.questions.arrived.wait_timeout_while(self.state(), RETRY, has_none);
         let (mut state, _) = unpoisoned(waited);
@@ -319,7 +323,7 @@ mod tests {
             state.held.push_back((Sid(1), 7, answer.clone().into()));
             // Neither another member nor an offset after the end gets anything.
             assert_eq!((state.part(Sid(3), 7, 0), state.part(Sid(1), 7, usize::MAX)), (None, None));
-            let mut more = Letter::new(Kind::More, 7);
+            let mut more = RpcFrame::new(Kind::More, 7);
             while exchange.outcome.is_none() {
                 exchange.receive(state.hear(Sid(1), more).expect("a reply"), 0);
                 (more, parts) = (exchange.unsent.take().expect("a request"), parts + 1);
@@ -334,8 +338,9 @@ mod tests {
         for (offset, total) in [(1, 9), (0, 2), (0, MAX_ANSWER_BYTES + 1)] {
             let mut exchange = exchange();
             let content = "abc".into();
-            exchange.receive(Letter { offset, total, content, ..Letter::new(Kind::Part, 1) }, 0);
-            assert_eq!((exchange.outcome, exchange.received.len()), (Some(Err(Missing::Busy)), 0));
+            exchange
+                .receive(RpcFrame { offset, total, content, ..RpcFrame::new(Kind::Part, 1) }, 0);
+            assert_eq!((exchange.outcome, exchange.received.len()), (Some(Err(RpcError::Busy)), 0));
         }
     }
 }

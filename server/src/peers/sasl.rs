@@ -4,7 +4,7 @@
 use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
 use crate::system::failure::Failure;
 use log::info;
-use oxkeeper_config::ensemble::LoginOptions;
+use oxkeeper_config::ensemble::QuorumSaslOptions;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_kerberos::{Kerberos, KerberosError};
 use oxkeeper_sasl::{
@@ -18,7 +18,7 @@ use std::path::Path;
 const ANY_HOST: &str = "_HOST";
 
 /// How servers authenticate to each other.
-pub struct Logins {
+pub struct QuorumSasl {
     /// Whether a server that connects must authenticate.
     pub are_required: bool,
     acceptor: Acceptor,
@@ -61,13 +61,16 @@ enum InitiatorError {
     Kerberos(KerberosError),
 }
 
-impl Logins {
+impl QuorumSasl {
     /// Reads the JAAS file. As in Java, both of its sections must be right even where they are not
     /// used yet. Returns `None` if servers do not authenticate.
     ///
     /// # Errors
     /// The file or one of its sections is missing or wrong. The exit code is Java's.
-    pub fn open(config: &ServerConfig, options: &LoginOptions) -> Result<Option<Self>, Failure> {
+    pub fn open(
+        config: &ServerConfig,
+        options: &QuorumSaslOptions,
+    ) -> Result<Option<Self>, Failure> {
         if !options.enabled {
             return Ok(None);
         }

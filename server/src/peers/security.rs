@@ -1,6 +1,6 @@
 //! Loads the TLS and SASL settings for connections between servers.
 
-use super::sasl::Logins;
+use super::sasl::QuorumSasl;
 use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ServerConfig;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The quorum TLS and SASL settings, fixed for the life of the process.
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
-    pub logins: Option<Logins>,
+    pub logins: Option<QuorumSasl>,
     /// Limit for the handshakes of links with learners: initLimit, as in Java.
     pub learner_limit_ms: u64,
 }
@@ -27,7 +27,7 @@ impl LinkSecurity {
     pub fn open(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
         let Some(ensemble) = &config.ensemble else { return Ok(None) };
         let tls = LinkTls::open(config, ensemble.options.tls)?;
-        let logins = Logins::open(config, &ensemble.options.logins)?;
+        let logins = QuorumSasl::open(config, &ensemble.options.logins)?;
         if tls.is_none() && logins.is_none() {
             return Ok(None);
         }
@@ -39,7 +39,7 @@ impl LinkSecurity {
     /// Whether a connection that we make has a handshake before it is open.
     pub fn protects_dials(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.dials)
-            || self.logins.as_ref().is_some_and(Logins::has_initiator)
+            || self.logins.as_ref().is_some_and(QuorumSasl::has_initiator)
     }
 }
 

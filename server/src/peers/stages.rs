@@ -2,7 +2,7 @@
 //! It runs on its own thread.
 
 use super::connection::Connection;
-use super::sasl::Logins;
+use super::sasl::QuorumSasl;
 use super::security::{LinkSecurity, LinkTls};
 use crate::tls::{Phase, Session, SessionError};
 use log::{info, warn};
@@ -10,7 +10,7 @@ use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Events, Interest, Poll, Token, Waker};
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_sasl::{Progress, QuorumError};
-use oxkeeper_zab::Opening;
+use oxkeeper_zab::InitialMessage;
 use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,7 +62,7 @@ pub struct Greeting {
 pub struct Ready {
     pub connection: Connection,
     /// The first message of a server that has connected to the election port.
-    pub opening: Option<Opening>,
+    pub opening: Option<InitialMessage>,
     /// What the peer has sent after the handshake.
     pub received: Vec<u8>,
 }
@@ -164,7 +164,7 @@ impl Stages {
         security: &LinkSecurity,
         hosts: &[String],
         has_opening: bool,
-    ) -> Result<Option<Opening>, String> {
+    ) -> Result<Option<InitialMessage>, String> {
         if let Some(tls) = &security.tls {
             self.secure(tls.accept(hosts, self.connection.address.ip()), tls)?;
         }
@@ -230,7 +230,7 @@ impl Stages {
         }
     }
 
-    fn finish(mut self, outcome: Result<Option<Opening>, String>) -> Result<Ready, Refused> {
+    fn finish(mut self, outcome: Result<Option<InitialMessage>, String>) -> Result<Ready, Refused> {
         let outcome = outcome.and_then(|opening| {
             self.connection
                 .stream
@@ -256,7 +256,7 @@ impl Stages {
     /// made before anything is sent, since a KDC may be slow and the peer's time is limited.
     fn log_in(
         &mut self,
-        logins: Option<&Logins>,
+        logins: Option<&QuorumSasl>,
         host: &str,
         mut unsent: Vec<u8>,
     ) -> Result<(), String> {
@@ -280,10 +280,10 @@ impl Stages {
         }
     }
 
-    fn read_opening(&mut self) -> Result<Opening, String> {
+    fn read_opening(&mut self) -> Result<InitialMessage, String> {
         loop {
             if let Some((opening, length)) =
-                Opening::decode(&self.received).map_err(|error| error.to_string())?
+                InitialMessage::decode(&self.received).map_err(|error| error.to_string())?
             {
                 self.received.drain(..length);
                 return Ok(opening);
@@ -296,7 +296,7 @@ impl Stages {
     /// connection after its first message.
     fn admit(
         &mut self,
-        logins: &Logins,
+        logins: &QuorumSasl,
         hosts: &[String],
         begins_by: Instant,
     ) -> Result<(), String> {

@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 /// The credentials against which clients are authenticated.
-pub enum Authority {
+pub enum CredentialSource {
     /// SASL is disabled.
     Nobody,
     Passwords(Arc<Users>),
@@ -26,7 +26,7 @@ pub enum Authority {
     },
 }
 
-impl Authority {
+impl CredentialSource {
     pub fn of_keytab(login: &KerberosLogin) -> Self {
         let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
         let principal = login.principal.clone().unwrap_or_default();
@@ -34,21 +34,21 @@ impl Authority {
     }
 }
 
-pub struct LoginBook {
-    authority: Authority,
+pub struct SaslRegistry {
+    authority: CredentialSource,
     scheme: Arc<SaslScheme>,
     /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
     names: Mutex<BTreeSet<String>>,
 }
 
-impl fmt::Debug for LoginBook {
+impl fmt::Debug for SaslRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LoginBook").finish_non_exhaustive()
     }
 }
 
-impl LoginBook {
-    pub fn new(authority: Authority, scheme: Arc<SaslScheme>) -> Arc<Self> {
+impl SaslRegistry {
+    pub fn new(authority: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
         Arc::new(Self { authority, scheme, names: Mutex::default() })
     }
 
@@ -67,10 +67,10 @@ impl LoginBook {
         let logins: Vec<Value> =
             unpoisoned(self.names.lock()).iter().filter_map(describe).collect();
         let keytab = match &self.authority {
-            Authority::Keytab { principal, keys } => {
+            CredentialSource::Keytab { principal, keys } => {
                 json!({"principal": principal, "bytes": keys.len(), "hash": hash(keys)})
             }
-            Authority::Nobody | Authority::Passwords(_) => Value::Null,
+            CredentialSource::Nobody | CredentialSource::Passwords(_) => Value::Null,
         };
         let replay_cache = STANDARD.encode(oxkeeper_kerberos::export_replay_cache());
         json!({"logins": logins, "keytab": keytab, "replay_cache": replay_cache})
@@ -100,17 +100,17 @@ impl LoginBook {
 
     fn objection_to_keytab(&self, before: &Value) -> Option<&'static str> {
         match &self.authority {
-            Authority::Nobody => Some("SASL authentication is now disabled"),
-            Authority::Passwords(_) => {
+            CredentialSource::Nobody => Some("SASL authentication is now disabled"),
+            CredentialSource::Passwords(_) => {
                 (!before.is_null()).then_some("Kerberos authentication is now disabled")
             }
-            Authority::Keytab { .. } if before.is_null() => {
+            CredentialSource::Keytab { .. } if before.is_null() => {
                 Some("SASL authentication now requires Kerberos")
             }
-            Authority::Keytab { principal, .. } if before["principal"] != **principal => {
+            CredentialSource::Keytab { principal, .. } if before["principal"] != **principal => {
                 Some("the server's Kerberos principal has changed")
             }
-            Authority::Keytab { keys, .. } => {
+            CredentialSource::Keytab { keys, .. } => {
                 // A rotation appends keys, and tickets for the earlier ones stay valid.
                 let length = before["bytes"].as_u64().and_then(|bytes| bytes.try_into().ok());
                 let beginning = length.and_then(|length| keys.get(..length));
@@ -144,7 +144,7 @@ impl LoginBook {
 
     /// Returns the hash of a user's password.
     fn hash(&self, name: &str) -> Option<String> {
-        let Authority::Passwords(users) = &self.authority else { return None };
+        let CredentialSource::Passwords(users) = &self.authority else { return None };
         users.password(name).map(|password| hash(password.as_bytes()))
     }
 }
@@ -155,7 +155,7 @@ fn hash(bytes: &[u8]) -> String {
 
 struct Watched<A> {
     acceptor: A,
-    book: Arc<LoginBook>,
+    book: Arc<SaslRegistry>,
 }
 
 impl<A: Acceptor> Acceptor for Watched<A> {
@@ -173,31 +173,35 @@ mod tests {
     use super::*;
     use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
 
-    fn book(authority: Authority, removes_host: bool, super_users: &[&str]) -> Arc<LoginBook> {
+    fn book(
+        authority: CredentialSource,
+        removes_host: bool,
+        super_users: &[&str],
+    ) -> Arc<SaslRegistry> {
         let mut rules = PrincipalRules::parse("DEFAULT", "A", Unmapped::WholeName).expect("valid");
         rules.removes_host = removes_host;
         let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
-        LoginBook::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))
+        SaslRegistry::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))
     }
 
-    fn passwords(users: &str) -> Authority {
+    fn passwords(users: &str) -> CredentialSource {
         let text = format!(
             "Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {users}; }};"
         );
         let file = JaasFile::read(text.as_bytes(), &|_| None).expect("valid");
         let open = |login: &Login, _| match login {
-            Login::Digest(users) => Ok(Authority::Passwords(Arc::new(users.clone()))),
+            Login::Digest(users) => Ok(CredentialSource::Passwords(Arc::new(users.clone()))),
             Login::Kerberos(_) => Err("no users"),
         };
         file.logins("Server").expect("the section").open(open).expect("users")
     }
 
-    fn keytab(principal: &str, keys: &str) -> Authority {
-        Authority::Keytab { principal: principal.to_owned(), keys: keys.into() }
+    fn keytab(principal: &str, keys: &str) -> CredentialSource {
+        CredentialSource::Keytab { principal: principal.to_owned(), keys: keys.into() }
     }
 
     /// Returns the objection of the second book to a login in the first.
-    fn objection(before: &LoginBook, name: &str, after: &LoginBook) -> &'static str {
+    fn objection(before: &SaslRegistry, name: &str, after: &SaslRegistry) -> &'static str {
         before.names.lock().expect("no panic").insert(name.to_owned());
         let (id, _) = before.rights_of(name).expect("an id");
         let ids = BTreeSet::from([&*id]);
@@ -216,7 +220,7 @@ mod tests {
             (passwords(r#"user_b="2""#), &[], "removed"),
             (passwords(r#"user_a="1""#), &["a"], "superUser"),
             (keytab("zk/h", "keys"), &[], "requires Kerberos"),
-            (Authority::Nobody, &[], "SASL authentication is now disabled"),
+            (CredentialSource::Nobody, &[], "SASL authentication is now disabled"),
         ] {
             let found = objection(&before, "a", &book(authority, false, super_users));
             assert!(found.contains(expected), "{found:?} instead of {expected:?}");

@@ -30,7 +30,7 @@ impl From<OpenError> for Failure {
             OpenError::Directory(_) | OpenError::InUse(_) | OpenError::Misplaced(_) => {
                 EXIT_UNABLE_TO_ACCESS_DATADIR
             }
-            OpenError::Damaged(_) | OpenError::Io(..) => EXIT_UNEXPECTED_ERROR,
+            OpenError::Corrupt(_) | OpenError::Io(..) => EXIT_UNEXPECTED_ERROR,
         };
         Self { exit_code, message: error.to_string() }
     }

@@ -5,12 +5,12 @@
 use oxkeeper_replica::core::Input;
 
 /// A pause detector for a thread that enforces timeouts.
-pub struct Pulse {
+pub struct PauseDetector {
     last_ms: u64,
     longest_ms: u64,
 }
 
-impl Pulse {
+impl PauseDetector {
     /// The thread calls [`Self::beat`] at least every `interval_ms`. A delay of half a tick counts
     /// as a suspension.
     pub fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn only_a_late_beat_is_a_suspension() {
-        let mut pulse = Pulse::new(1_000, 50, 2_000);
+        let mut pulse = PauseDetector::new(1_000, 50, 2_000);
         assert!(pulse.beat(2_050).is_none());
         assert!(matches!(pulse.beat(3_101), Some(Input::Stalled { since_ms: 2_050 })));
         assert!(pulse.beat(3_150).is_none());

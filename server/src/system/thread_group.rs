@@ -7,11 +7,11 @@ use std::thread::{Builder, JoinHandle, Thread};
 
 /// Shutdown order. A thread may send work to later stages until it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum ShutdownStage {
     Reactors,
     Peers,
     Maintenance,
-    FourLetterWords,
+    FourLetterCommands,
     Log,
     Milestones,
     Snapshots,
@@ -25,7 +25,7 @@ pub struct ThreadGroup {
 }
 
 struct Member {
-    place: Place,
+    place: ShutdownStage,
     thread: JoinHandle<()>,
     /// Tells the thread to exit, if the `Stopping` status is not enough.
     stop: Box<dyn FnOnce() + Send>,
@@ -38,7 +38,7 @@ impl ThreadGroup {
     /// A thread cannot be spawned.
     pub fn spawn(
         &mut self,
-        place: Place,
+        place: ShutdownStage,
         name: &str,
         body: impl FnOnce() + Send + 'static,
     ) -> Result<Thread, Failure> {
@@ -51,7 +51,7 @@ impl ThreadGroup {
     /// As [`Self::spawn`].
     pub fn spawn_until(
         &mut self,
-        place: Place,
+        place: ShutdownStage,
         name: &str,
         stop: impl FnOnce() + Send + 'static,
         body: impl FnOnce() + Send + 'static,
@@ -90,7 +90,7 @@ mod tests {
     fn threads_end_by_their_place_and_not_by_their_start() {
         let (sender, ended) = channel();
         let mut group = ThreadGroup::default();
-        for place in [Place::Log, Place::HugePages, Place::Reactors] {
+        for place in [ShutdownStage::Log, ShutdownStage::HugePages, ShutdownStage::Reactors] {
             let (stop, stopped) = channel::<()>();
             let sender = sender.clone();
             let body = move || {
@@ -102,7 +102,7 @@ mod tests {
         group.join();
         assert_eq!(
             ended.try_iter().collect::<Vec<_>>(),
-            [Place::Reactors, Place::Log, Place::HugePages]
+            [ShutdownStage::Reactors, ShutdownStage::Log, ShutdownStage::HugePages]
         );
     }
 }

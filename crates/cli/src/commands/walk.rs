@@ -11,12 +11,12 @@ use std::collections::VecDeque;
 const WINDOW: usize = 128;
 
 /// Requests for the children of several znodes, in order.
-struct Questions {
+struct ChildRequests {
     waiting: VecDeque<String>,
     asked: VecDeque<(String, Pending)>,
 }
 
-impl Questions {
+impl ChildRequests {
     fn new(paths: impl IntoIterator<Item = String>) -> Self {
         Self { waiting: paths.into_iter().collect(), asked: VecDeque::new() }
     }
@@ -58,7 +58,7 @@ pub fn visit(
 ) -> Result<(), Failure> {
     session.call(root, |zk| zk.get(root, watch))?;
     visit(root)?;
-    let mut levels = vec![Questions::new([root.to_owned()])];
+    let mut levels = vec![ChildRequests::new([root.to_owned()])];
     while let Some(level) = levels.last_mut() {
         match level.next(session, watch) {
             None => drop(levels.pop()),
@@ -71,7 +71,7 @@ pub fn visit(
                 for child in &children {
                     visit(child)?;
                 }
-                levels.push(Questions::new(children));
+                levels.push(ChildRequests::new(children));
             }
         }
     }
@@ -84,7 +84,7 @@ pub fn visit(
 /// A request fails, also because a znode was deleted meanwhile.
 pub fn breadth_first(session: &Session, root: &str) -> Answer<Vec<String>> {
     let mut found = vec![root.to_owned()];
-    let mut questions = Questions::new([root.to_owned()]);
+    let mut questions = ChildRequests::new([root.to_owned()]);
     while let Some((parent, answer)) = questions.next(session, false) {
         let children: Vec<String> = answer?.iter().map(|name| path::child(&parent, name)).collect();
         found.extend_from_slice(&children);
@@ -147,7 +147,7 @@ pub fn depth_first(
 }
 
 struct Level {
-    questions: Questions,
+    questions: ChildRequests,
     is_last: Vec<bool>,
     count: usize,
     seen: usize,
@@ -156,7 +156,8 @@ struct Level {
 impl Level {
     fn new(parent: &Branch, names: Vec<String>) -> Self {
         let count = names.len();
-        let questions = Questions::new(names.iter().map(|name| path::child(&parent.path, name)));
+        let questions =
+            ChildRequests::new(names.iter().map(|name| path::child(&parent.path, name)));
         Self { questions, is_last: parent.is_last.clone(), count, seen: 0 }
     }
 }

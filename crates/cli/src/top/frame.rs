@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// One refresh of the display.
-pub struct Picture<'a> {
+pub struct Frame<'a> {
     /// Servers with their answers.
     pub servers: &'a [Server],
     /// Width of the window in characters.
@@ -55,7 +55,7 @@ const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 /// Lines that the further columns of servers leave for paths and clients.
 const MIN_LINES_BELOW: usize = 8;
 
-impl Picture<'_> {
+impl Frame<'_> {
     /// Returns the lines to display.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = self.paragraph(BOLD, &self.headline());
@@ -344,7 +344,7 @@ mod tests {
             answer.clients[0].address = "2001:db8:1234:5678:9abc:def0:1234:5678:54321".to_owned();
             answer.paths[0].path = "/目录".repeat(40);
             let interval = Duration::from_secs(2);
-            let picture = Picture {
+            let picture = Frame {
                 servers: &servers,
                 width: 80,
                 height: 40,
@@ -370,7 +370,7 @@ mod tests {
         servers[0].answer = Ok(answer_with_usage());
         for (number, name) in ["cpu", "r", "IN", "out", "unsent", "w", "EPHEM"].iter().enumerate() {
             let (sort, interval) = (Sort::find(name).expect(name), Duration::from_secs(2));
-            let picture = |width| Picture {
+            let picture = |width| Frame {
                 servers: &servers,
                 width,
                 height: 60,
@@ -410,7 +410,7 @@ mod tests {
     fn a_picture_on_paper() {
         let servers = servers();
         let interval = Duration::from_secs(2);
-        let lines = Picture {
+        let lines = Frame {
             servers: &servers,
             width: usize::MAX,
             height: usize::MAX,
@@ -445,7 +445,7 @@ mod tests {
     fn advice_is_whole_in_a_narrow_window() {
         let mut servers = servers();
         servers[0].answer.as_mut().expect("an answer").refused = vec!["mntr", "cons"];
-        let lines = Picture {
+        let lines = Frame {
             servers: &servers,
             width: 60,
             height: 24,
@@ -466,7 +466,7 @@ mod tests {
     fn a_picture_fits_its_window_and_escapes_nothing_to_the_terminal() {
         let mut servers = servers();
         servers[1].answer = Err("evil \x1b]0;title\x07".to_owned());
-        let lines = Picture {
+        let lines = Frame {
             servers: &servers,
             width: 40,
             height: 9,

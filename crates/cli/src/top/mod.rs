@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::invocation::security_of_admin_servers;
 use crate::text;
 use clients::Sort;
-use frame::Picture;
+use frame::Frame;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use polling::Server;
@@ -112,7 +112,7 @@ fn print_pictures(
         if let Some(reason) = nobody_answers(servers) {
             return Err(Failure::refused(reason));
         }
-        let picture = Picture {
+        let picture = Frame {
             servers,
             width: printed_width(),
             height: usize::MAX,
@@ -198,7 +198,7 @@ fn draw(servers: &[Server], interval: Duration, sort: Sort) {
         .map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
     let (width, height) =
         (if size.0 == 0 { 80 } else { size.0 }, if size.1 == 0 { 24 } else { size.1 });
-    let lines = Picture { servers, width, height, interval, has_colours: true, sort }.lines();
+    let lines = Frame { servers, width, height, interval, has_colours: true, sort }.lines();
     let mut text = String::from("\x1b[H");
     for line in lines.iter().take(height) {
         text += line;

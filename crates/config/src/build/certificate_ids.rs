@@ -2,16 +2,16 @@
 //! alternative name (SAN) of its certificate instead of the subject.
 
 use oxkeeper_java_text::pattern::Pattern;
-use oxkeeper_keystore::{AlternativeId, NameKind};
+use oxkeeper_keystore::{NameKind, SanIdentity};
 
 use super::Loader;
 use crate::key::Key;
 use crate::rows;
-use crate::security_requests::Wish;
+use crate::security_requests::SecurityRequest;
 
 impl Loader {
     /// Returns `None` if the subject is the identity, or if `problems` has a new one.
-    pub(super) fn certificate_id(&mut self) -> Option<AlternativeId> {
+    pub(super) fn certificate_id(&mut self) -> Option<SanIdentity> {
         if self.get(rows::CERTIFICATE_ID_TYPE) != "SAN" {
             self.warn_of_unused_names();
             return None;
@@ -37,7 +37,7 @@ impl Loader {
                 extracting.groups()
             ));
         }
-        Some(AlternativeId { kind: kind?, matching: matching?, extracting, group })
+        Some(SanIdentity { kind: kind?, matching: matching?, extracting, group })
     }
 
     fn pattern(&mut self, key: Key<String>) -> Option<Pattern> {
@@ -62,7 +62,7 @@ impl Loader {
         if let Some(name) = names.find(|name| self.values.contains_key(*name)) {
             let place = self.origin_of(name).to_string();
             self.warn(format!("{place}: {name} has no effect without {option}=SAN"));
-            self.wishes.push(Wish { option, place });
+            self.wishes.push(SecurityRequest { option, place });
         }
     }
 }

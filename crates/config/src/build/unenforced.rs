@@ -5,7 +5,7 @@ use oxkeeper_java_text::properties;
 
 use super::{Loader, Origin};
 use crate::args::Request;
-use crate::security_requests::Wish;
+use crate::security_requests::SecurityRequest;
 use crate::table::{self, Protects};
 use crate::{ServerConfig, rows};
 
@@ -53,12 +53,18 @@ impl Loader {
         let (name, place) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
         let meant =
             || table::nearest(name).filter(|_| may_be_misspelled && table::find(name).is_none());
-        self.wishes
-            .extend(Wish::of(name, text, &place).or_else(|| Wish::of(meant()?, text, &place)));
+        self.wishes.extend(
+            SecurityRequest::of(name, text, &place)
+                .or_else(|| SecurityRequest::of(meant()?, text, &place)),
+        );
     }
 
     /// Returns the security settings that are not enforced, and warns about those not yet reported.
-    pub(super) fn dropped_wishes(&mut self, request: &Request, config: &ServerConfig) -> Vec<Wish> {
+    pub(super) fn dropped_wishes(
+        &mut self,
+        request: &Request,
+        config: &ServerConfig,
+    ) -> Vec<SecurityRequest> {
         let has_links = config.ensemble.as_ref().is_some_and(|ensemble| {
             ensemble.options.tls.dials || ensemble.options.tls.accepts_both
         });
@@ -75,7 +81,7 @@ impl Loader {
             rows::ENFORCE_AUTH_ENABLED.name,
             rows::REQUIRE_CLIENT_SASL.name,
         ];
-        let is_dropped = |wish: &&Wish| match wish.option {
+        let is_dropped = |wish: &&SecurityRequest| match wish.option {
             _ if wish.is_for_jvm() => has_tls,
             option if option.starts_with("ssl.") && !has_tls => false,
             option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
@@ -89,7 +95,7 @@ impl Loader {
             option => !wish.is_met_by(self.values.get(option)),
         };
         // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
-        let is_overridden = |wish: &&Wish| {
+        let is_overridden = |wish: &&SecurityRequest| {
             let option = if wish.option == rows::ENFORCE_AUTH_SCHEMES.name {
                 rows::ENFORCE_AUTH_ENABLED.name
             } else {
@@ -103,17 +109,18 @@ impl Loader {
         };
         let (lost, own) =
             (request.lost_wishes(), self.wishes.iter().filter(|wish| !is_overridden(wish)));
-        let mut dropped: Vec<Wish> = own.chain(&lost).filter(is_dropped).cloned().collect();
+        let mut dropped: Vec<SecurityRequest> =
+            own.chain(&lost).filter(is_dropped).cloned().collect();
         // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
-        let is_new = |wish: &&Wish| {
+        let is_new = |wish: &&SecurityRequest| {
             !request
                 .definitions
                 .iter()
                 .any(|given| given.key.strip_prefix("zookeeper.") == Some(wish.option))
         };
-        let of_variables: Vec<Wish> =
+        let of_variables: Vec<SecurityRequest> =
             request.wishes.iter().filter(is_new).filter(is_dropped).cloned().collect();
-        let is_silent = |wish: &&Wish| {
+        let is_silent = |wish: &&SecurityRequest| {
             wish.is_for_jvm() || wish.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
         };
         for wish in dropped.iter().filter(is_silent).chain(&of_variables) {

@@ -65,7 +65,7 @@ impl Loader {
         let (written, allowed) = (shown(name, text), row.kind.allowed());
         // A server must not start without a requested security setting. A member with a
         // jute.maxbuffer that is too small cannot read what the others write.
-        let is_strict = matches!(row.status, Status::Protective(_))
+        let is_strict = matches!(row.status, Status::UnsupportedSecurity(_))
             || row.protects == Some(Protects::WhenTrueStrictly)
             || name == rows::JUTE_MAX_BUFFER.name;
         if let Some(instead) = row.kind.instead(effective, row.default).filter(|_| !is_strict) {
@@ -98,12 +98,12 @@ impl Loader {
             let text = shown(name, text);
             match row.status {
                 // Scripts share options of TLS between clients and servers.
-                Status::Protective(_)
+                Status::UnsupportedSecurity(_)
                     if no_tls_clients
                         && name.starts_with("ssl.")
                         && !name.starts_with("ssl.quorum.") => {}
                 // Without an AdminServer its security settings do not matter.
-                Status::Protective(why)
+                Status::UnsupportedSecurity(why)
                     if asks_for_protection(name, value)
                         && !(no_admin && name.starts_with("admin.")) =>
                 {
@@ -112,7 +112,7 @@ impl Loader {
                          Refusing to start"
                     ));
                 }
-                Status::KnownNotYet(why)
+                Status::Unsupported(why)
                     if *value != Value::Bool(false)
                         && row.kind.parse(row.default).as_ref() != Some(value) =>
                 {

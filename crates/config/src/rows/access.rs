@@ -73,7 +73,7 @@ options! {
     /// The AdminServer takes the client's address from X-Forwarded-For.
     "IPAuthenticationProvider.usexforwardedfor" => {
         place: FileOrProperty, kind: Bool, default: "false",
-        status: KnownNotYet("The header is never trusted, because clients can forge it."),
+        status: Unsupported("The header is never trusted, because clients can forge it."),
     }
 
     /// With EnsembleAuthenticationProvider, the names by which clients may ask for this ensemble.

@@ -148,13 +148,13 @@ options! {
     /// Checks client certificates against CRLs from their distribution points.
     "ssl.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
-        status: Protective(NO_CRL),
+        status: UnsupportedSecurity(NO_CRL),
     }
 
     /// Checks client certificates with OCSP.
     "ssl.ocsp" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
-        status: Protective(NO_OCSP),
+        status: UnsupportedSecurity(NO_OCSP),
     }
 
     /// How long the client port waits to tell TLS from plaintext.
@@ -167,7 +167,7 @@ options! {
     /// A Java class that supplies the TLS context of the client port.
     "ssl.context.supplier.class" => {
         place: FileOrProperty, kind: Class,
-        status: Protective(
+        status: UnsupportedSecurity(
             "Java classes cannot be loaded; remove the option, and set ssl.keyStore.location and \
              ssl.trustStore.location.",
         ),

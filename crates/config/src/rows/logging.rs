@@ -87,19 +87,19 @@ options! {
     /// The Java class that writes the audit log.
     "audit.impl.class" => {
         place: FileOrProperty, kind: Class, default: "org.apache.zookeeper.audit.Slf4jAuditLogger",
-        status: KnownNotYet("The audit log always has the format of Slf4jAuditLogger."),
+        status: Unsupported("The audit log always has the format of Slf4jAuditLogger."),
     }
 
     /// The logback configuration of the Java server.
     "logback.configurationFile" => {
         place: BareProperty, kind: Path,
-        status: KnownNotYet(OWN_LOG),
+        status: Unsupported(OWN_LOG),
     }
 
     /// The log4j configuration of the Java server, up to ZooKeeper 3.7.
     "log4j.configuration" => {
         place: BareProperty, kind: Path,
-        status: KnownNotYet(OWN_LOG),
+        status: Unsupported(OWN_LOG),
     }
 
     /// Level of the log file.

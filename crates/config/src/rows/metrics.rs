@@ -152,12 +152,12 @@ options! {
     /// Logs statistics of the busiest paths.
     "pathStats.enabled" => {
         place: FileOrProperty, kind: Bool, default: "false",
-        status: KnownNotYet(OWN_PATH_STATS),
+        status: Unsupported(OWN_PATH_STATS),
     }
 
     /// Options of the path statistics.
     "pathStats.*" => {
         place: FileOrProperty, kind: Text,
-        status: KnownNotYet(OWN_PATH_STATS),
+        status: Unsupported(OWN_PATH_STATS),
     }
 }

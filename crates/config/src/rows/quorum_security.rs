@@ -189,19 +189,19 @@ options! {
     /// Checks server certificates against CRLs from their distribution points.
     "ssl.quorum.crl" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
-        status: Protective(NO_CRL),
+        status: UnsupportedSecurity(NO_CRL),
     }
 
     /// Checks the certificates of servers with OCSP.
     "ssl.quorum.ocsp" => {
         place: FileOrProperty, kind: Bool, default: "false", protects: WhenTrue,
-        status: Protective(NO_OCSP),
+        status: UnsupportedSecurity(NO_OCSP),
     }
 
     /// A Java class that supplies the TLS context between servers.
     "ssl.quorum.context.supplier.class" => {
         place: FileOrProperty, kind: Class,
-        status: Protective(
+        status: UnsupportedSecurity(
             "Java classes cannot be loaded; remove the option, and set \
              ssl.quorum.keyStore.location and ssl.quorum.trustStore.location.",
         ),

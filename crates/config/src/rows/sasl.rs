@@ -103,7 +103,7 @@ options! {
     /// Canonicalizes host names for Kerberos by a lookup.
     "kerberos.canonicalizeHostNames" => {
         place: FileOrProperty, kind: Bool, default: "false",
-        status: KnownNotYet("Hostnames are used exactly as configured."),
+        status: Unsupported("Hostnames are used exactly as configured."),
     }
 
     /// The minimum time between Kerberos logins.

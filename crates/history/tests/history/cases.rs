@@ -72,7 +72,7 @@ fn a_damaged_log_is_a_gap_and_an_interrupted_write_is_none() {
     let entries = search(&open(&server), &root());
     let (zxids, gaps) = outline(&entries);
     assert_eq!(zxids, [1, 2, 3, 4, 7, 8]);
-    let [Gap { after: Zxid(4), before: Some(Zxid(7)), cause: Cause::Damaged { log, .. }, .. }] =
+    let [Gap { after: Zxid(4), before: Some(Zxid(7)), cause: Cause::Corrupt { log, .. }, .. }] =
         gaps[..]
     else {
         panic!("{gaps:?}");

@@ -334,7 +334,7 @@ impl Server {
         let zxid = known[random.usize(..known.len())];
         let place = Directories::one(self.directory.path());
         let mut restored = restore::build(&place, restore::Point::Zxid(zxid), false, &NoCalendar);
-        let found = restore::Found { epochs: true, state: true };
+        let found = restore::AllowedContent { epochs: true, state: true };
         restore::write(restored.as_mut().unwrap(), &place, found).unwrap();
         self.states.retain(|known, _| *known <= zxid);
         self.changes.retain(|known, _| *known <= zxid);

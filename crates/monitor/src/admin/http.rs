@@ -12,11 +12,11 @@ mod wire;
 
 pub use wire::Body;
 
-use crate::log_limiter::Seldom;
+use crate::log_limiter::SharedLogLimiter;
 use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorSupply;
 use pause::Busy;
-use slots::{Place, Places, Urgency};
+use slots::{Priority, Slot, Slots};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -185,8 +185,8 @@ pub fn serve(
     handler: &Arc<dyn Handler>,
     tls: Option<&TlsPort>,
 ) {
-    let places = Arc::new(Places::default());
-    let (no_connection, no_thread) = (Seldom::new(), Seldom::new());
+    let places = Arc::new(Slots::default());
+    let (no_connection, no_thread) = (SharedLogLimiter::new(), SharedLogLimiter::new());
     loop {
         oxkeeper_net::wait_for_connection(listener);
         let busy = Busy::after_pause();
@@ -230,7 +230,7 @@ pub fn serve(
 struct Connection {
     stream: Arc<TcpStream>,
     peer: SocketAddr,
-    place: Place,
+    place: Slot,
     handler: Arc<dyn Handler>,
     tls: Option<TlsPort>,
     /// Counts from the accept on, since the request may not have arrived yet.

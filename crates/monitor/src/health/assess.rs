@@ -6,12 +6,12 @@ mod limits;
 mod membership;
 mod versions;
 
-use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
+use super::facts::{Contact, EnsembleFacts, Facts, FileCorruption, Repair};
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
 use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
-use oxkeeper_tls::Misfit;
+use oxkeeper_tls::HostnameMismatch;
 use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltNa
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
-pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
+pub fn misfit_text(HostnameMismatch { host, subject }: &HostnameMismatch) -> String {
     format!("certificate {subject:?} of the server at {host} does not match that hostname")
 }
 
@@ -62,7 +62,7 @@ const ELECTION_WINDOW_MS: u64 = 900_000;
 
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
-pub struct Past {
+pub struct HealthHistory {
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
     members: BTreeMap<Sid, (Presence, u64)>,
     trends: limits::Trends,
@@ -109,7 +109,7 @@ impl Draft {
 
 /// Runs all health checks.
 #[must_use]
-pub fn assess(facts: &Facts, past: &mut Past) -> Health {
+pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
     let now = facts.now;
     let wall = |mono_ms: u64| now.wall_ms - now.mono_ms.saturating_sub(mono_ms) as i64;
     let members: Vec<MemberHealth> = match &facts.ensemble {
@@ -225,7 +225,7 @@ fn describe(
     facts: &Facts,
     ensemble: &EnsembleFacts,
     (sid, member): (Sid, &Member),
-    past: &mut Past,
+    past: &mut HealthHistory,
 ) -> MemberHealth {
     let is_self = sid == ensemble.me;
     let contact = ensemble.contacts.get(&sid);
@@ -422,7 +422,7 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
 }
 
 fn files(facts: &Facts) -> Option<Draft> {
-    let FileDamage { what, since_ms, repair } =
+    let FileCorruption { what, since_ms, repair } =
         facts.file_damage.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
     let lost = format!("a restart would lose data: {what}");
@@ -507,7 +507,7 @@ fn clock(facts: &Facts) -> Option<Draft> {
 }
 
 /// Reports a certificate as long as its host is that of a member.
-fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
+fn other_host(misfit: &HostnameMismatch, ensemble: &EnsembleFacts) -> Option<Draft> {
     let mut members = ensemble
         .config
         .members
@@ -715,7 +715,7 @@ mod tests {
     }
 
     fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
-        let health = assess(facts, &mut Past::default());
+        let health = assess(facts, &mut HealthHistory::default());
         health
             .findings
             .iter()
@@ -737,7 +737,7 @@ mod tests {
             (member(Role::Following), "ok, follower"),
             (member(Role::Observing), "ok, observer"),
         ] {
-            let health = assess(&facts, &mut Past::default());
+            let health = assess(&facts, &mut HealthHistory::default());
             assert_eq!(health.findings, []);
             assert_eq!(
                 (health.summary().as_str(), health.worst(), health.is_ready()),
@@ -847,7 +847,7 @@ mod tests {
         }
         let full = assess(
             &Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
-            &mut Past::default(),
+            &mut HealthHistory::default(),
         );
         assert_eq!(
             (full.serving, full.is_ready(), full.verdict_line().as_str()),
@@ -865,7 +865,7 @@ mod tests {
                 .insert(Sid(2), Contact { changed_ms: seconds_ago(20), ..Contact::default() });
         });
         assert_eq!(found(&missing), [(Kind::MemberMissing, Severity::Warning, Some(2))]);
-        let health = assess(&missing, &mut Past::default());
+        let health = assess(&missing, &mut HealthHistory::default());
         assert_eq!((health.findings[0].since_ms, health.missing()), (NOW.wall_ms - 20_000, 1));
         assert!(
             health.summary().starts_with("leader, but server 2 is missing (since "),
@@ -882,7 +882,7 @@ mod tests {
             ensemble.learners[0].lags_since_ms = Some(seconds_ago(4));
         });
         assert_eq!(found(&behind), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
-        assert_eq!(assess(&behind, &mut Past::default()).members[1].behind, Some(5));
+        assert_eq!(assess(&behind, &mut HealthHistory::default()).members[1].behind, Some(5));
         let differs = changed(member(Role::Leading), |_, ensemble| {
             ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters =
                 Some((0, vec![Sid(1), Sid(3)]));
@@ -919,7 +919,7 @@ mod tests {
             ensemble.contacts = [(Sid(2), gone.clone()), (Sid(3), gone.clone())].into();
         });
         assert_eq!(found(&isolated), [(Kind::NoQuorum, Severity::Critical, None)]);
-        let health = assess(&isolated, &mut Past::default());
+        let health = assess(&isolated, &mut HealthHistory::default());
         assert!(
             health
                 .summary()
@@ -932,7 +932,7 @@ mod tests {
             ("not serving requests", false)
         );
         let read_only = changed(isolated, |facts, _| facts.service.is_read_only = true);
-        let health = assess(&read_only, &mut Past::default());
+        let health = assess(&read_only, &mut HealthHistory::default());
         assert_eq!(
             (health.serving, health.role, health.is_ready()),
             (Serving::Reads, ShownRole::ReadOnly, true)
@@ -1010,7 +1010,7 @@ mod tests {
         assert_eq!(found(&waiting(1_500)), []);
         let told = changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
         for facts in [waiting(1_501), told] {
-            let mut past = Past::default();
+            let mut past = HealthHistory::default();
             let health = assess(&facts, &mut past);
             assert_eq!(found(&facts), [(Kind::WritesStalled, Severity::Critical, None)]);
             assert_eq!(
@@ -1037,7 +1037,7 @@ mod tests {
 
     #[test]
     fn a_finding_keeps_its_age_and_terms_are_counted() {
-        let mut past = Past::default();
+        let mut past = HealthHistory::default();
         let sick = changed(member(Role::Following), |facts, _| facts.clock.ahead_ms = Some(-5_000));
         let first = assess(&sick, &mut past).findings[0].since_ms;
         let later = Now { mono_ms: NOW.mono_ms + 7_000, wall_ms: NOW.wall_ms + 7_000 };

@@ -3,16 +3,16 @@
 
 use super::Kind;
 use super::certificates::Credentials;
-use oxkeeper_config::security_requests::Wish;
+use oxkeeper_config::security_requests::SecurityRequest;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
-use oxkeeper_tls::Misfit;
+use oxkeeper_tls::HostnameMismatch;
 use oxkeeper_zab::{Applicant, Config, LearnerView, Role, Sid, SyncFailures, Waiting};
 use std::collections::BTreeMap;
 
 /// Files that a start needs were found missing or corrupt.
 #[derive(Clone, Debug)]
-pub struct FileDamage {
+pub struct FileCorruption {
     /// The first such file, and what is wrong with it.
     pub what: String,
     /// When it was found; after the repair, when that ended.
@@ -21,7 +21,7 @@ pub struct FileDamage {
     pub repair: Repair,
 }
 
-impl FileDamage {
+impl FileCorruption {
     /// Returns whether it is a finding: until an hour after its repair.
     #[must_use]
     pub fn is_reported(&self, now_ms: u64) -> bool {
@@ -67,7 +67,7 @@ pub struct Facts {
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
     /// The latest damage to the data files.
-    pub file_damage: Option<FileDamage>,
+    pub file_damage: Option<FileCorruption>,
     /// Whether writes are stopped because the log is lost.
     pub is_log_held: bool,
     /// Since when a write has waited while none was committed here.
@@ -81,9 +81,9 @@ pub struct Facts {
     /// The certificates in use.
     pub certificates: Vec<Credentials>,
     /// The certificates of members that do not name their hosts.
-    pub misfits: Vec<Misfit>,
+    pub misfits: Vec<HostnameMismatch>,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<Wish>,
+    pub dropped: Vec<SecurityRequest>,
     /// Those of [`super::clickhouse::MARKS`] that the tree has.
     pub keeper_marks: Vec<&'static str>,
     /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.

@@ -12,11 +12,11 @@ mod text;
 mod units;
 
 pub use assess::{
-    HOSTNAME_REMEDY, MEMBER_FILES_REMEDY, Past, assess, member_files_text, misfit_text,
+    HOSTNAME_REMEDY, HealthHistory, MEMBER_FILES_REMEDY, assess, member_files_text, misfit_text,
 };
 pub use facts::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Limit, Repair, ServiceFacts, SyncFacts,
-    Usage,
+    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Limit, Repair, ServiceFacts,
+    SyncFacts, Usage,
 };
 pub use ports::{Port, PortTls};
 pub use text::shown_time;

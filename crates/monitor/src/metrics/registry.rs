@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use super::histogram::{Distribution, Histogram, Merged};
 use super::number::average;
 use super::table::{Counter, CounterSet, Detail, Summary, SummarySet};
-use crate::log_limiter::Seldom;
+use crate::log_limiter::SharedLogLimiter;
 
 use Ordering::{Acquire, Relaxed, Release};
 
@@ -89,7 +89,7 @@ impl Shared {
     }
 
     fn warn_of_left_out_keys(&self) {
-        static LEFT_OUT: Seldom = Seldom::new();
+        static LEFT_OUT: SharedLogLimiter = SharedLogLimiter::new();
         if self.has_left_out_key.swap(false, Relaxed) && LEFT_OUT.allow().is_some() {
             log::warn!(
                 "Metrics *_per_namespace are incomplete: they cover at most {KEYS_MAX} top-level \

@@ -3,7 +3,7 @@
 
 use super::{Core, Role};
 use crate::apply::Origin;
-use crate::clickhouse::{Dialect, Hindrance};
+use crate::clickhouse::{Dialect, Restriction};
 use crate::request::KeeperWrite;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
@@ -23,7 +23,7 @@ impl Core {
     /// to serve.
     pub(super) fn review_dialect(&self, tree: &Tree) {
         self.dialect.set_leader(self.features_of_leader());
-        if self.dialect.offer(tree).hindrance == Some(Hindrance::Leader) {
+        if self.dialect.offer(tree).hindrance == Some(Restriction::Leader) {
             warn!(
                 "Offering ClickHouse only the feature flags for reads: server {} does not support \
                  the ClickHouse Keeper extensions. Run Oxkeeper with \

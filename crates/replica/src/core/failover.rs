@@ -28,7 +28,7 @@ use oxkeeper_proto::records::{CreateSessionTxn, SyncRequest, TxnHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, SessionId, Zxid, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
-use oxkeeper_zab::{DiskStep, ElectionCause, Tenure};
+use oxkeeper_zab::{DiskStep, ElectionCause, ServingState};
 use std::collections::BTreeMap;
 
 /// Maximum size, including auth identities, of a request that is resent after a leader crash.
@@ -54,7 +54,7 @@ enum Held {
 /// Failover state: deadlines, and the requests that wait for a leader. Back-pressure on the
 /// connections bounds its size.
 #[derive(Default)]
-pub(super) struct Keeping {
+pub(super) struct Failover {
     /// How long clients are kept after a leader was last confirmed, milliseconds; 0: not at all.
     limit_ms: u64,
     /// When all clients are disconnected unless a leader is found, in monotonic milliseconds.
@@ -81,7 +81,7 @@ pub(super) struct Keeping {
     cause: Option<ElectionCause>,
 }
 
-impl Keeping {
+impl Failover {
     /// Whether clients stay connected through failed election attempts, and new ones wait for a
     /// leader.
     fn is_on(&self) -> bool {
@@ -109,7 +109,7 @@ impl Core {
     }
 
     /// Keeps the clients of the process before a reload, as if its role had just ended.
-    pub(super) fn keep_reloaded(&mut self, tenure: Tenure) {
+    pub(super) fn keep_reloaded(&mut self, tenure: ServingState) {
         self.keeping.is_reloaded = true;
         self.keeping.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
         self.keeping.patience_ms = RELOAD_ISOLATION_TIMEOUT_MS;

@@ -16,20 +16,22 @@ const CHECKED_BYTES: usize = 128;
 
 /// Why a transaction is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Unfit {
+enum InvalidTxn {
     Unreadable(TxnError),
     OtherZxid(Zxid),
     BadPath(String),
     NoOwner(SessionId),
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for InvalidTxn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unfit::Unreadable(error) => write!(f, "cannot decode it: {error}"),
-            Unfit::OtherZxid(zxid) => write!(f, "its header has a different zxid, {zxid}"),
-            Unfit::BadPath(path) => write!(f, "it creates a znode at the invalid path {path:?}"),
-            Unfit::NoOwner(session) => {
+            InvalidTxn::Unreadable(error) => write!(f, "cannot decode it: {error}"),
+            InvalidTxn::OtherZxid(zxid) => write!(f, "its header has a different zxid, {zxid}"),
+            InvalidTxn::BadPath(path) => {
+                write!(f, "it creates a znode at the invalid path {path:?}")
+            }
+            InvalidTxn::NoOwner(session) => {
                 write!(f, "it creates an ephemeral znode with the invalid owner {session}")
             }
         }
@@ -69,10 +71,10 @@ fn transaction(packet: &Packet) -> Option<&[u8]> {
     }
 }
 
-fn check(zxid: Zxid, payload: &[u8], options: &PrepareOptions) -> Result<(), Unfit> {
-    let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).map_err(Unfit::Unreadable)?;
+fn check(zxid: Zxid, payload: &[u8], options: &PrepareOptions) -> Result<(), InvalidTxn> {
+    let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).map_err(InvalidTxn::Unreadable)?;
     if header.zxid != zxid.0 {
-        return Err(Unfit::OtherZxid(Zxid(header.zxid)));
+        return Err(InvalidTxn::OtherZxid(Zxid(header.zxid)));
     }
     let session = SessionId(header.client_id);
     match &txn {
@@ -83,13 +85,17 @@ fn check(zxid: Zxid, payload: &[u8], options: &PrepareOptions) -> Result<(), Unf
 
 /// Refuses nodes that a snapshot could not represent: an empty name looks like its end, and an
 /// owner of an unknown type cannot be read back.
-fn check_create(txn: &Txn<'_>, session: SessionId, options: &PrepareOptions) -> Result<(), Unfit> {
+fn check_create(
+    txn: &Txn<'_>,
+    session: SessionId,
+    options: &PrepareOptions,
+) -> Result<(), InvalidTxn> {
     let Some(NewNode { path, is_ephemeral, .. }) = txn.new_node() else { return Ok(()) };
     if !path.starts_with('/') || path.ends_with('/') || path.contains("//") {
-        return Err(Unfit::BadPath(path.to_owned()));
+        return Err(InvalidTxn::BadPath(path.to_owned()));
     }
     if is_ephemeral && OwnerKind::of(session.0, options.owner_options()).is_none() {
-        return Err(Unfit::NoOwner(session));
+        return Err(InvalidTxn::NoOwner(session));
     }
     Ok(())
 }

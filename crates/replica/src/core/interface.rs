@@ -100,13 +100,13 @@ pub enum Input {
         through: Zxid,
     },
     /// The log has no space: nothing from this zxid on was written, and nothing will be before
-    /// [`Input::SpaceIsBack`]. Only for a standalone server.
+    /// [`Input::DiskSpaceAvailable`]. Only for a standalone server.
     LogRefused {
         /// First zxid that was not written.
         from: Zxid,
     },
     /// The log has space again.
-    SpaceIsBack,
+    DiskSpaceAvailable,
     /// The tree contains everything up to this zxid.
     Applied {
         /// Last applied zxid.
@@ -180,7 +180,7 @@ pub enum Input {
     },
     /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps
     /// but barriers are skipped up to [`DiskStep::Resume`].
-    CutRefused,
+    TruncateRefused,
     /// A link has ended.
     LinkDown {
         /// Id of the quorum connection.

@@ -10,7 +10,7 @@ use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::refusals::Reason;
 use crate::request::{ConnId, Now, Write};
-use crate::sessions::{Ended, Owner, SessionTracker};
+use crate::sessions::{Owner, RecentlyClosed, SessionTracker};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_auth::Identity;
@@ -92,7 +92,7 @@ impl Core {
         self.role = Role::Leading(Box::new(Leader {
             preparer: Preparer::new(&self.options, tree),
             sessions,
-            ended: Ended::default(),
+            ended: RecentlyClosed::default(),
             expiry: Expiry::default(),
             denials: VecDeque::new(),
             committed: VecDeque::new(),

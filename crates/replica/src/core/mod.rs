@@ -58,14 +58,14 @@ pub use scheduler::Slices;
 use self::clients::Clients;
 use self::cxids::Cxids;
 use self::expiry::SessionClock;
-use self::failover::Keeping;
+use self::failover::Failover;
 use self::in_flight::{Awaits, InFlight};
 use self::leadership_transfer::Held;
 use self::leading::LearnerRequest;
 use self::learning::Learning;
 use self::outputs::Outputs;
 use self::role::Role;
-use self::scheduler::Turns;
+use self::scheduler::WriteScheduler;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
 use crate::prepare::{OverQuota, refusal};
@@ -87,7 +87,7 @@ pub struct Core {
     role: Role,
     /// Clients of a learner, and on a leader those kept across its election.
     clients: Clients,
-    keeping: Keeping,
+    keeping: Failover,
     cxids: Cxids,
     dialect: Arc<crate::clickhouse::Dialect>,
     /// Sessions of this server's clients that no other server knows.
@@ -102,7 +102,7 @@ pub struct Core {
     /// bounds them, too.
     held: Vec<Held>,
     slices: Slices,
-    turns: Turns,
+    turns: WriteScheduler,
     clock: SessionClock,
     /// [`Core::work`], without the part that the current leader's preparer counts.
     work: u64,
@@ -144,7 +144,7 @@ impl Core {
             zab,
             role: Role::Looking,
             clients: Clients::default(),
-            keeping: Keeping::default(),
+            keeping: Failover::default(),
             cxids: Cxids::default(),
             dialect: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
@@ -153,7 +153,7 @@ impl Core {
             in_flight: VecDeque::new(),
             held: Vec::new(),
             slices: Slices::DEFAULT,
-            turns: Turns::default(),
+            turns: WriteScheduler::default(),
             clock: SessionClock::default(),
             work: 0,
             over_quota: Vec::new(),
@@ -374,7 +374,7 @@ impl Core {
                 self.log_synced(now, through);
             }
             Input::LogRefused { from } => self.withdraw(now, tree, from),
-            Input::SpaceIsBack => self.accept_writes_again(),
+            Input::DiskSpaceAvailable => self.accept_writes_again(),
             Input::Applied { through } => {
                 if let Role::Leading(leader) = &mut self.role {
                     leader.preparer.applied(through);
@@ -408,7 +408,7 @@ impl Core {
             Input::Packet { link, packet } => self.packet(at, link, packet),
             Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
             Input::Progress { link } => self.zab.handle(at, Zab::Progress { link }),
-            Input::CutRefused => self.zab.handle(at, Zab::CutRefused),
+            Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
             Input::Oracle { says } => self.zab.handle(at, Zab::Oracle { says }),

@@ -7,19 +7,19 @@
 
 use super::{Core, LocalSessions, Role};
 use crate::inbox::Service;
-use crate::reload::{Busy, Connection, Serving, State, Tolerance, TrackedSession};
+use crate::reload::{Busy, Connection, PauseLimit, Serving, State, TrackedSession};
 use crate::request::{ConnId, Now};
 use crate::sessions::{Owner, SessionTracker};
 use log::warn;
 use oxkeeper_proto::{SessionId, Standing, mutant};
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::lease::{self, UNLIMITED};
-use oxkeeper_zab::{Tail, Tenure};
+use oxkeeper_zab::{ServingState, Tail};
 
 /// The old process.
 impl Core {
     /// Returns the longest reload pause that this session tolerates.
-    pub(crate) fn tolerance(&self, tree: &Tree, session: SessionId, own_ms: i32) -> Tolerance {
+    pub(crate) fn tolerance(&self, tree: &Tree, session: SessionId, own_ms: i32) -> PauseLimit {
         let timeout_ms = shorter_timeout_ms(tree, session, own_ms);
         // An idle client pings after a third of its timeout, and gives up after two.
         let mut pause_ms = u64::from(timeout_ms.unsigned_abs()) / 3;
@@ -33,17 +33,17 @@ impl Core {
                 pause_ms = pause_ms.min(left_ms.saturating_sub(self.options.tick_ms));
             }
         }
-        Tolerance { pause_ms, session, timeout_ms }
+        PauseLimit { pause_ms, session, timeout_ms }
     }
 
     /// Returns the state without connections.
     pub(crate) fn export(&self, now: Now, tree: &Tree) -> Result<State, Busy> {
         let serving = self.serving(now)?;
-        if serving != Serving::Nobody {
+        if serving != Serving::NotServing {
             self.check_stopped(tree, serving)?;
         }
         let mut sessions: Vec<_> = tracked(now, &self.local, true).collect();
-        if let (Serving::Alone, Some(global)) = (serving, self.sessions()) {
+        if let (Serving::Standalone, Some(global)) = (serving, self.sessions()) {
             sessions.extend(tracked(now, global, false));
         }
         sessions.sort_unstable_by_key(|session| session.id);
@@ -67,10 +67,10 @@ impl Core {
 
     fn serving(&self, now: Now) -> Result<Serving, Busy> {
         match self.role {
-            _ if self.zab.is_standalone() => Ok(Serving::Alone),
+            _ if self.zab.is_standalone() => Ok(Serving::Standalone),
             Role::ReadOnly => Ok(Serving::ReadOnly),
             Role::Looking if self.clients.len() == 0 && self.local.is_empty() => {
-                Ok(Serving::Nobody)
+                Ok(Serving::NotServing)
             }
             Role::Leading(_) | Role::Learning(_) if !self.zab.is_handing_over() => {
                 let tenure = self.zab.tenure(now.mono_ms).ok_or(Busy::Election)?;
@@ -90,7 +90,7 @@ impl Core {
     fn check_stopped(&self, tree: &Tree, serving: Serving) -> Result<(), Busy> {
         // A leader's proposals for other servers can stay uncommitted in its log, since the next
         // leader decides them. A standalone server has no next leader.
-        let may_have_tail = serving != Serving::Alone && matches!(self.role, Role::Leading(_));
+        let may_have_tail = serving != Serving::Standalone && matches!(self.role, Role::Leading(_));
         let is_in_flight = self.in_flight.iter().any(|it| it.origin.is_some() || !may_have_tail);
         if is_in_flight && !mutant!(ReloadedInFlight) {
             return Err(Busy::Requests);
@@ -165,9 +165,9 @@ impl Core {
                 (self.role, self.read_only_at_ms) = (Role::ReadOnly, None);
                 self.stop_waiting();
             }
-            Serving::Alone | Serving::Nobody => {}
+            Serving::Standalone | Serving::NotServing => {}
         }
-        if state.serving != Serving::Alone {
+        if state.serving != Serving::Standalone {
             // The initial service of a new core would make the fronts close the connections.
             self.outputs.replace_service(service);
         }
@@ -181,10 +181,10 @@ impl Core {
         state: &State,
         is_exact: bool,
     ) -> Result<Option<Service>, &'static str> {
-        let is_same_server = self.zab.is_standalone() == (state.serving == Serving::Alone)
+        let is_same_server = self.zab.is_standalone() == (state.serving == Serving::Standalone)
             && self.zab.me().0 == state.server;
         match state.serving {
-            Serving::Nobody => Ok(None),
+            Serving::NotServing => Ok(None),
             _ if !is_same_server => {
                 Err("the server id or the mode (standalone or ensemble) has changed")
             }
@@ -195,7 +195,7 @@ impl Core {
                 Err("read-only mode is no longer enabled")
             }
             Serving::ReadOnly => Ok(Some(Service::ReadOnly)),
-            Serving::Alone => Ok(Some(Service::Full)),
+            Serving::Standalone => Ok(Some(Service::Full)),
             Serving::Member(_) => Ok(Some(Service::Kept)),
         }
     }
@@ -245,7 +245,7 @@ impl Core {
                     self.keep_until(session, connection.deadline_ms);
                 }
             }
-            Serving::Alone | Serving::ReadOnly | Serving::Nobody => {
+            Serving::Standalone | Serving::ReadOnly | Serving::NotServing => {
                 if let Role::Leading(leader) = &mut self.role {
                     leader.sessions.attach(session, Some(Owner::Connection(id)));
                 }
@@ -261,7 +261,7 @@ fn shorter_timeout_ms(tree: &Tree, session: SessionId, own_ms: i32) -> i32 {
 }
 
 /// Returns when the connection of a global session has to be closed if no leader is found.
-fn deadline_ms(tenure: Tenure, stopped_ms: u64, timeout_ms: i32) -> u64 {
+fn deadline_ms(tenure: ServingState, stopped_ms: u64, timeout_ms: i32) -> u64 {
     let timeout_ms = u64::from(timeout_ms.unsigned_abs());
     match tenure.base_ms {
         // Without a lease the leader keeps counting the timeout, so the client needs the remaining

@@ -5,7 +5,7 @@ use super::expiry::Expiry;
 use super::leading::{Denial, LearnerRequest};
 use super::learning::Learning;
 use super::preparer::Preparer;
-use crate::sessions::{Ended, Session, SessionTracker};
+use crate::sessions::{RecentlyClosed, Session, SessionTracker};
 use bytes::Bytes;
 use oxkeeper_proto::{SessionId, Zxid};
 use std::collections::VecDeque;
@@ -33,7 +33,7 @@ pub(super) struct Leader {
     /// Global sessions.
     pub sessions: SessionTracker,
     /// Global sessions that were closed in this term, if local sessions are enabled.
-    pub ended: Ended,
+    pub ended: RecentlyClosed,
     pub expiry: Expiry,
     /// Answers that wait until a quorum has confirmed this leader, in order.
     pub denials: VecDeque<Denial>,

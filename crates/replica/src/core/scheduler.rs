@@ -77,7 +77,7 @@ impl Drop for Share {
 
 /// The inputs that wait. The back-pressure on the connections bounds them.
 #[derive(Default)]
-pub(super) struct Turns {
+pub(super) struct WriteScheduler {
     waiting: HashMap<ConnId, VecDeque<Input>>,
     /// The keys of `waiting`; the first has the next turn.
     order: VecDeque<ConnId>,
@@ -90,7 +90,7 @@ pub(super) struct Turns {
     window: Window,
 }
 
-impl Turns {
+impl WriteScheduler {
     #[inline]
     pub fn count(&self) -> usize {
         self.count

@@ -26,7 +26,7 @@ pub(crate) mod time_slice;
 
 pub use budget::{Budget, Pressure};
 pub use eviction::Eviction;
-pub use output::{Ledger, Output, Retained, Sent};
+pub use output::{Output, OutputAccount, Retained, Sent};
 pub(crate) use pipeline::Pipeline;
 pub use review::{Action, SendAttempt};
 pub(crate) use throttle::{Client, Delayed};

@@ -1,6 +1,6 @@
 //! The send buffer of a client connection. Large payloads are shared with other connections by
-//! reference, between the connection's own bytes. A [`Ledger`] charges the memory of many such
-//! buffers to the server-wide budget.
+//! reference, between the connection's own bytes. A [`OutputAccount`] charges the memory of many
+//! such buffers to the server-wide budget.
 
 use super::Budget;
 use crate::frame::Gap;
@@ -19,7 +19,7 @@ const MAX_SLICES: usize = 64;
 
 /// The unshared memory of one reactor's outputs. Shared parts count in the budget by themselves.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct OutputAccount {
     account: Arc<Account>,
     bytes: usize,
     reported_bytes: usize,
@@ -28,7 +28,7 @@ pub struct Ledger {
     report_mask: usize,
 }
 
-impl Ledger {
+impl OutputAccount {
     /// Creates an empty ledger that reports to `budget`.
     pub fn new(budget: &Budget) -> Self {
         let report_mask = !((budget.max_bytes() / 1024).next_power_of_two() - 1);
@@ -147,7 +147,7 @@ impl Output {
     }
 
     /// Inserts shared parts at these positions of the tail, which must ascend.
-    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, ledger: &mut Ledger) {
+    pub fn splice(&mut self, parts: impl Iterator<Item = Gap>, ledger: &mut OutputAccount) {
         let mut from = 0;
         for (at, part) in parts {
             self.push_own(self.tail[from..at].to_vec(), ledger);
@@ -159,7 +159,7 @@ impl Output {
     }
 
     /// Charges the unsent bytes to the ledger, plus the `other_bytes` that the stream buffers.
-    pub fn settle(&mut self, other_bytes: usize, ledger: &mut Ledger) {
+    pub fn settle(&mut self, other_bytes: usize, ledger: &mut OutputAccount) {
         if self.tail.len() >= PIECE_BYTES {
             self.end_tail(ledger);
         }
@@ -168,7 +168,7 @@ impl Output {
     }
 
     /// Drops all bytes.
-    pub fn clear(&mut self, ledger: &mut Ledger) {
+    pub fn clear(&mut self, ledger: &mut OutputAccount) {
         debug_assert_eq!(self.slices().map(<[u8]>::len).sum::<usize>(), self.pending_bytes());
         let Self { pieces, counted, .. } = std::mem::take(self);
         ledger.bytes -= counted + pieces.iter().map(Piece::own_bytes).sum::<usize>();
@@ -184,7 +184,7 @@ impl Output {
         stream: &mut impl Write,
         at_once: usize,
         in_all: usize,
-        ledger: &mut Ledger,
+        ledger: &mut OutputAccount,
     ) -> io::Result<Sent> {
         let mut sent = 0;
         while self.pending_bytes() > 0 {
@@ -230,7 +230,7 @@ impl Output {
     }
 
     #[inline(never)]
-    fn advance(&mut self, count: usize, ledger: &mut Ledger) {
+    fn advance(&mut self, count: usize, ledger: &mut OutputAccount) {
         if count > self.piece_bytes {
             self.end_tail(ledger);
         }
@@ -245,12 +245,12 @@ impl Output {
         }
     }
 
-    fn end_tail(&mut self, ledger: &mut Ledger) {
+    fn end_tail(&mut self, ledger: &mut OutputAccount) {
         let tail = std::mem::take(&mut self.tail);
         self.push_own(tail, ledger);
     }
 
-    fn push_own(&mut self, bytes: Vec<u8>, ledger: &mut Ledger) {
+    fn push_own(&mut self, bytes: Vec<u8>, ledger: &mut OutputAccount) {
         // A long piece goes to the budget directly, which caps what a single reply counts.
         let is_long = bytes.len() >= PIECE_BYTES;
         self.push(
@@ -259,7 +259,7 @@ impl Output {
         );
     }
 
-    fn push(&mut self, piece: Piece, ledger: &mut Ledger) {
+    fn push(&mut self, piece: Piece, ledger: &mut OutputAccount) {
         if piece.bytes().is_empty() {
             return;
         }
@@ -306,7 +306,7 @@ mod tests {
         for (room, at_once) in [(1, 9), (7, 1 << 20), (2999, 1000), (70_001, 1 << 20)] {
             let (budget, shared) =
                 (Budget::default(), Shared::new((0..3000).map(|at| (at % 251) as u8).collect()));
-            let (mut output, mut ledger) = (Output::default(), Ledger::new(&budget));
+            let (mut output, mut ledger) = (Output::default(), OutputAccount::new(&budget));
             let (mut socket, mut expected) = (Socket::default(), Vec::new());
             for round in 0..100_usize {
                 let own = vec![round as u8; [0, 5, 300, 0, 70_000][round % 5] / (1 + round / 10)];
@@ -339,7 +339,7 @@ mod tests {
     fn a_shared_part_counts_once_for_all_reactors_until_its_last_holder_is_closed() {
         let budget = Budget::default();
         let mut reactors: Vec<_> =
-            (0..50).map(|_| (Output::default(), Ledger::new(&budget))).collect();
+            (0..50).map(|_| (Output::default(), OutputAccount::new(&budget))).collect();
         for (output, ledger) in &mut reactors {
             output.splice([(0, budget.intern(&[1; 50_000]))].into_iter(), ledger);
         }

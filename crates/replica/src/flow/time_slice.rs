@@ -13,7 +13,7 @@ pub(crate) const COSTLY: usize = 32;
 pub(crate) const EFFORT_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct TimeSlice {
     /// Returns the monotonic clock in microseconds. Without it no slice ends.
     clock: Option<fn() -> u64>,
     /// Since the last reading.
@@ -24,7 +24,7 @@ pub(crate) struct Pace {
     is_over: bool,
 }
 
-impl Pace {
+impl TimeSlice {
     pub fn new(clock: fn() -> u64) -> Self {
         Self { clock: Some(clock), ..Self::default() }
     }

@@ -28,7 +28,7 @@ pub fn is_closer(identity: &Identity) -> bool {
 }
 
 /// A pending admin request.
-pub struct Inquiry {
+pub struct AdminRequest {
     /// Connection of the caller.
     pub connection: ConnId,
     /// Session of the caller.
@@ -42,7 +42,7 @@ pub struct Inquiry {
     xid: i32,
 }
 
-impl Inquiry {
+impl AdminRequest {
     /// Puts the reply into the inbox of the caller's front, whose reactor has to be woken then.
     pub fn answer(self, now: Now, front: &FrontShared, text: &[u8]) {
         let Self { connection, xid, .. } = self;
@@ -63,15 +63,15 @@ impl Inquiry {
 
 /// A front's state for operators.
 #[derive(Default)]
-pub(super) struct OnCall {
+pub(super) struct AdminState {
     /// Queues an admin request without blocking, or returns false.
-    desk: Option<Box<dyn Fn(Inquiry) -> bool + Send>>,
+    desk: Option<Box<dyn Fn(AdminRequest) -> bool + Send>>,
     /// Banned sessions. Bounded by the number of `endsession` commands in progress in the ensemble.
-    bars: BTreeMap<SessionId, Bar>,
+    bars: BTreeMap<SessionId, Ban>,
 }
 
 #[derive(Default)]
-struct Bar {
+struct Ban {
     until_ms: u64,
     /// Whether the client has been refused since the ban was last renewed.
     has_returned: bool,
@@ -79,7 +79,7 @@ struct Bar {
 
 impl Front {
     /// Passes inquiries to `desk` from now on. It must not block, and returns false if it is busy.
-    pub fn take_inquiries(&mut self, desk: Box<dyn Fn(Inquiry) -> bool + Send>) {
+    pub fn take_inquiries(&mut self, desk: Box<dyn Fn(AdminRequest) -> bool + Send>) {
         self.on_call.desk = Some(desk);
     }
 
@@ -97,7 +97,7 @@ impl Front {
         self.touch(context.now, slot);
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
-        let inquiry = || Inquiry {
+        let inquiry = || AdminRequest {
             connection: id,
             session: connection.session,
             peer: connection.peer,

@@ -21,13 +21,13 @@ use std::sync::Arc;
 pub(super) struct Exchanges {
     /// Connections that have sent a SASL request.
     by_slot: BTreeMap<u32, Exchange>,
-    blocking: Vec<LoginStep>,
+    blocking: Vec<SaslStep>,
 }
 
 enum Exchange {
     Open(Box<dyn Mechanism>),
     /// A step is running on another thread.
-    Away,
+    Offloaded,
     /// Finished. A connection gets only one SASL exchange.
     Over,
 }
@@ -40,7 +40,7 @@ impl Exchanges {
 
     /// Returns whether a SASL exchange is in progress.
     pub(super) fn is_unfinished(&self, slot: u32) -> bool {
-        matches!(self.by_slot.get(&slot), Some(Exchange::Open(_) | Exchange::Away))
+        matches!(self.by_slot.get(&slot), Some(Exchange::Open(_) | Exchange::Offloaded))
     }
 
     /// Returns whether the connection's only SASL exchange has finished.
@@ -55,7 +55,7 @@ impl Exchanges {
 }
 
 /// A step of a SASL exchange that may block.
-pub struct LoginStep {
+pub struct SaslStep {
     connection: ConnId,
     xid: i32,
     mechanism: Box<dyn Mechanism>,
@@ -63,7 +63,7 @@ pub struct LoginStep {
     result: MechanismStep,
 }
 
-impl LoginStep {
+impl SaslStep {
     /// Runs the step.
     pub fn run(&mut self) {
         self.result = self.mechanism.step(&self.token);
@@ -75,7 +75,7 @@ impl Front {
     pub fn identify(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
         identities.into_iter().for_each(|identity| add_identity(known, identity));
-        self.tell_witness(slot, super::session_listener::Sighting::Identified);
+        self.tell_witness(slot, super::session_listener::SessionEvent::Identified);
     }
 
     /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
@@ -113,7 +113,7 @@ impl Front {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
                 if connection.identities.len() > known {
-                    self.tell_witness(slot, super::session_listener::Sighting::Identified);
+                    self.tell_witness(slot, super::session_listener::SessionEvent::Identified);
                 }
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);
@@ -178,9 +178,9 @@ impl Front {
             self.exchanges.by_slot.entry(slot).or_insert_with(|| Exchange::Open(logins.begin()));
         match std::mem::replace(exchange, Exchange::Over) {
             Exchange::Open(mechanism) if logins.may_block() => {
-                *exchange = Exchange::Away;
+                *exchange = Exchange::Offloaded;
                 let connection = self.id(slot);
-                let step = LoginStep {
+                let step = SaslStep {
                     connection,
                     xid,
                     mechanism,
@@ -195,7 +195,7 @@ impl Front {
                 let result = mechanism.step(token);
                 self.take_login_step(context.out, slot, xid, mechanism, result)
             }
-            Exchange::Over | Exchange::Away => {
+            Exchange::Over | Exchange::Offloaded => {
                 self.refuse_login(context.out, slot, xid, "the SASL exchange has already finished")
             }
         }
@@ -204,13 +204,13 @@ impl Front {
     /// Returns the steps that may wait for files. The caller takes them, runs them on another thread,
     /// and passes them to [`Front::finish_login_step`]. Their connections are paused meanwhile.
     #[inline]
-    pub fn login_steps(&mut self) -> &mut Vec<LoginStep> {
+    pub fn login_steps(&mut self) -> &mut Vec<SaslStep> {
         &mut self.exchanges.blocking
     }
 
     /// Replies to the client after another thread has run a step, and resumes reading.
-    pub fn finish_login_step(&mut self, step: LoginStep, outlets: &mut impl Outlets) {
-        let LoginStep { connection: id, xid, mechanism, result, .. } = step;
+    pub fn finish_login_step(&mut self, step: SaslStep, outlets: &mut impl Outlets) {
+        let SaslStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;
         }

@@ -4,7 +4,7 @@
 use super::ConnectionStats;
 use super::liveness::LastTouch;
 use crate::flow::Client;
-use crate::flow::time_slice::{COSTLY, Pace};
+use crate::flow::time_slice::{COSTLY, TimeSlice};
 use crate::inbox::FrontShared;
 use crate::request::{Identities, Now};
 use bytes::Bytes;
@@ -137,7 +137,7 @@ impl Connections {
     }
 
     /// Frees closed slots, and removes their watches for one slice. The inbox has just been drained.
-    pub fn recycle(&mut self, shared: &FrontShared, pace: &mut Pace) {
+    pub fn recycle(&mut self, shared: &FrontShared, pace: &mut TimeSlice) {
         // First, since the next inbox may still have events for the slots below.
         self.free.append(&mut self.limbo);
         if self.unwatching.is_empty() {

@@ -226,7 +226,7 @@ impl Front {
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outlets.resume(id.slot);
-            self.tell_witness(id.slot, super::session_listener::Sighting::Connected);
+            self.tell_witness(id.slot, super::session_listener::SessionEvent::Connected);
         } else {
             info!(
                 "Invalid session {} for client {}, probably expired",

@@ -38,8 +38,8 @@ mod slow;
 mod statistics;
 mod waiting;
 
-pub use admin::{Inquiry, closer, is_closer};
-pub use authentication::LoginStep;
+pub use admin::{AdminRequest, closer, is_closer};
+pub use authentication::SaslStep;
 pub use long_frames::LongFrame;
 pub use slow::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
@@ -47,7 +47,7 @@ pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, L
 use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
-use crate::flow::time_slice::{self, Pace};
+use crate::flow::time_slice::{self, TimeSlice};
 use crate::flow::{FlowControl, Retained, Wait};
 use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
@@ -62,12 +62,12 @@ use lease::LeaseView;
 use oxkeeper_auth::Schemes;
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::SessionId;
-use oxkeeper_tree::{Near, Tree};
+use oxkeeper_tree::{ParentCache, Tree};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use waiting::Lobby;
+use waiting::ConnectQueue;
 
 /// Size of the length field of a frame.
 const LENGTH_BYTES: usize = 4;
@@ -148,25 +148,25 @@ pub struct Front {
     options: FrontOptions,
     connections: Connections,
     service: Service,
-    lobby: Lobby,
+    lobby: ConnectQueue,
     lease: LeaseView,
     flow: FlowControl,
-    pace: Pace,
+    pace: TimeSlice,
     submissions: Vec<Input>,
     runs: Runs,
     exchanges: Exchanges,
     keeper: clickhouse::Keeper,
-    on_call: admin::OnCall,
+    on_call: admin::AdminState,
     stats: FrontStats,
     logs: Logs,
-    gates: Gates,
+    gates: LogLimiters,
     scratch: Scratch,
 }
 
 /// The optional logs of what clients do.
 struct Logs {
     audit: Option<Auditor>,
-    witness: Option<Arc<dyn session_listener::Witness>>,
+    witness: Option<Arc<dyn session_listener::SessionListener>>,
     /// Slower requests are logged.
     slow_above_ms: u64,
 }
@@ -181,12 +181,12 @@ struct Scratch {
     /// The shared parts of the current reply.
     gaps: Vec<Gap>,
     /// The parent of the znode that was read last.
-    near: RefCell<Near>,
+    near: RefCell<ParentCache>,
 }
 
 /// Rate limiters for the log messages about rejections that ZooKeeper would not make.
 #[derive(Default)]
-struct Gates {
+struct LogLimiters {
     multi_read: LogLimiter,
     frame: LogLimiter,
     identities: LogLimiter,
@@ -230,9 +230,9 @@ impl Front {
             options,
             connections: Connections::default(),
             service,
-            lobby: Lobby::default(),
+            lobby: ConnectQueue::default(),
             lease: LeaseView::default(),
-            pace: Pace::default(),
+            pace: TimeSlice::default(),
             submissions: Vec::new(),
             runs: Runs::default(),
             exchanges: Exchanges::default(),
@@ -240,7 +240,7 @@ impl Front {
             on_call: Default::default(),
             stats: FrontStats::default(),
             logs: Logs { audit: None, witness: None, slow_above_ms: u64::MAX },
-            gates: Gates::default(),
+            gates: LogLimiters::default(),
             scratch: Scratch::default(),
         }
     }
@@ -296,7 +296,7 @@ impl Front {
     /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
     /// must then serve [`Front::has_backlog`].
     pub fn use_clock(&mut self, clock: fn() -> u64) {
-        self.pace = Pace::new(clock);
+        self.pace = TimeSlice::new(clock);
     }
 
     /// Begins the slice of a connection.
@@ -363,7 +363,7 @@ impl Front {
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
         if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
-            self.tell_witness(slot, session_listener::Sighting::Disconnected);
+            self.tell_witness(slot, session_listener::SessionEvent::Disconnected);
         }
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];

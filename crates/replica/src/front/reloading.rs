@@ -9,7 +9,7 @@ use super::{Connection, ConnectionStats, Front, LENGTH_BYTES, Latency, Outlets, 
 use crate::core::{Core, Input};
 use crate::frame;
 use crate::inbox::Service;
-use crate::reload::{self, Busy, ParkedRead, Paths, Serving, State, Tolerance};
+use crate::reload::{self, Busy, ParkedRead, Paths, PauseLimit, Serving, State};
 use crate::request::{ConnId, Now, Parked};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// The old process.
 impl Front {
     /// Returns the session that tolerates the shortest pause; `None` if there is no session.
-    pub fn tolerance(&self, core: &Core, tree: &Tree) -> Option<Tolerance> {
+    pub fn tolerance(&self, core: &Core, tree: &Tree) -> Option<PauseLimit> {
         let open = self.connections.iter().filter(|connection| connection.stage == Stage::Open);
         open.map(|open| core.tolerance(tree, open.session, open.timeout_ms)).min()
     }
@@ -73,7 +73,7 @@ impl Front {
         let is_done = self.shared.lock_inbox().is_empty()
             && self.submissions.iter().all(is_harmless)
             && !self.is_lease_due(|| now.mono_ms)
-            && !(state.serving == Serving::Nobody && self.connections.iter().any(has_session));
+            && !(state.serving == Serving::NotServing && self.connections.iter().any(has_session));
         if is_done { Ok(()) } else { Err(Busy::Work) }
     }
 

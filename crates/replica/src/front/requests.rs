@@ -294,7 +294,7 @@ impl Front {
         }));
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
-            self.tell_witness(context.slot, super::session_listener::Sighting::Closed);
+            self.tell_witness(context.slot, super::session_listener::SessionEvent::Closed);
             return Flow::Pause;
         }
         self.check_credit(context.slot)

@@ -2,7 +2,7 @@
 //! of its output, and executes the actions of each review.
 
 use super::{Front, Outlets};
-use crate::flow::{Action, Eviction, Ledger, SendAttempt};
+use crate::flow::{Action, Eviction, OutputAccount, SendAttempt};
 use crate::java_address::JavaAddress;
 use crate::request::Now;
 use log::warn;
@@ -10,7 +10,7 @@ use log::warn;
 impl Front {
     /// Reports a reactor's memory to the budget, and adopts the pressure of the whole server.
     #[inline]
-    pub fn balance(&mut self, ledger: &mut Ledger) {
+    pub fn balance(&mut self, ledger: &mut OutputAccount) {
         ledger.report();
         self.flow.follow_budget();
     }

@@ -9,7 +9,7 @@ use oxkeeper_proto::SessionId;
 
 /// A lifecycle event of a connection with a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sighting {
+pub enum SessionEvent {
     /// It has opened or resumed the session.
     Connected,
     /// It has authenticated with another identity.
@@ -21,19 +21,25 @@ pub enum Sighting {
 }
 
 /// A listener for session events. It runs on the reactor thread and must not block.
-pub trait Witness: Send + Sync {
+pub trait SessionListener: Send + Sync {
     /// Receives an event, with all identities of the connection.
-    fn see(&self, what: Sighting, session: SessionId, peer: SocketAddr, identities: &[Identity]);
+    fn see(
+        &self,
+        what: SessionEvent,
+        session: SessionId,
+        peer: SocketAddr,
+        identities: &[Identity],
+    );
 }
 
 impl Front {
     /// Sets the listener for session events.
-    pub fn set_witness(&mut self, witness: std::sync::Arc<dyn Witness>) {
+    pub fn set_witness(&mut self, witness: std::sync::Arc<dyn SessionListener>) {
         self.logs.witness = Some(witness);
     }
 
     #[cold]
-    pub(super) fn tell_witness(&self, slot: u32, what: Sighting) {
+    pub(super) fn tell_witness(&self, slot: u32, what: SessionEvent) {
         let connection = &self.connections[slot as usize];
         if let Some(witness) = &self.logs.witness
             && connection.session != SessionId::NONE

@@ -19,7 +19,7 @@ const THROTTLED_MS: u64 = 10;
 
 /// The connections that wait for a leader.
 #[derive(Default)]
-pub(super) struct Lobby {
+pub(super) struct ConnectQueue {
     /// Oldest first. Some may be closed.
     waiting: VecDeque<ConnId>,
     /// Whether they are admitted: the history of the current leader is applied.
@@ -28,7 +28,7 @@ pub(super) struct Lobby {
     throttled_until_ms: Option<u64>,
 }
 
-impl Lobby {
+impl ConnectQueue {
     pub fn set_open(&mut self, is_open: bool) {
         self.is_open = is_open;
     }

@@ -11,7 +11,7 @@ use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::shared::Shared;
 use oxkeeper_tree::watches::Kinds;
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 
 /// The version that this release writes.
 pub const VERSION: u32 = 2;
@@ -29,7 +29,7 @@ pub fn understands(version: u32) -> bool {
 pub enum FormatError {
     /// The magic number is wrong.
     #[error("the reload state has an unrecognized format")]
-    Foreign,
+    BadMagic,
     /// This release does not support the format version.
     #[error(
         "the reload state has version {0}, but this binary supports only up to {VERSION}: restart \
@@ -66,7 +66,7 @@ impl State {
     /// # Errors
     /// The bytes are something else, or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::Foreign)?);
+        let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::BadMagic)?);
         let version = input.u32()?;
         if !understands(version) {
             return Err(FormatError::Version(version));
@@ -86,8 +86,8 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.u64(state.stopped_ms);
         self.i64(state.server);
         match state.serving {
-            Serving::Nobody => self.u8(0),
-            Serving::Alone => self.u8(1),
+            Serving::NotServing => self.u8(0),
+            Serving::Standalone => self.u8(1),
             Serving::ReadOnly => self.u8(2),
             Serving::Member(tenure) => {
                 self.u8(3);
@@ -263,10 +263,10 @@ impl<'a> Decoder<'a> {
 
     fn serving(&mut self) -> Decoded<Serving> {
         Ok(match self.u8()? {
-            0 => Serving::Nobody,
-            1 => Serving::Alone,
+            0 => Serving::NotServing,
+            1 => Serving::Standalone,
             2 => Serving::ReadOnly,
-            3 => Serving::Member(Tenure {
+            3 => Serving::Member(ServingState {
                 epoch: self.i64()?,
                 confirmed_ms: self.time()?,
                 base_ms: self.time_or_never()?,

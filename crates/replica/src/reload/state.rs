@@ -7,7 +7,7 @@ use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::watches::Kinds;
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 use std::fmt;
 
 /// The sessions and connections of a server that has stopped for a reload.
@@ -52,7 +52,7 @@ impl State {
     /// Returns the transaction at which the new process has to stop its recovery; `None` if no
     /// client depends on that.
     pub fn applied(&self) -> Option<Milestone> {
-        (self.serving != Serving::Nobody).then_some(self.last)
+        (self.serving != Serving::NotServing).then_some(self.last)
     }
 }
 
@@ -85,13 +85,13 @@ impl Paths {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serving {
     /// As a member without a leader and without sessions.
-    Nobody,
+    NotServing,
     /// As a standalone server.
-    Alone,
+    Standalone,
     /// As a member without a leader that answers reads.
     ReadOnly,
     /// As a leader, follower or observer.
-    Member(Tenure),
+    Member(ServingState),
 }
 
 /// A session with its deadline.

@@ -3,7 +3,7 @@
 
 use super::*;
 use oxkeeper_replica::flow::Wait;
-use oxkeeper_replica::flow::{Action, Eviction, Ledger, Output};
+use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount};
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::cell::Cell;
@@ -127,7 +127,7 @@ fn no_write_follows_a_read_with_a_long_reply() {
 /// Returns a server whose pending output has this size, and the holder of that output.
 fn under_pressure(children: i32, used_mib: usize) -> (World, u32, Output) {
     let (mut world, slot) = World::with_children(children);
-    let mut ledger = Ledger::new(&world.limits.unsent);
+    let mut ledger = OutputAccount::new(&world.limits.unsent);
     let mut ballast = Output::default();
     ballast.settle(used_mib << 20, &mut ledger);
     world.front.balance(&mut ledger);

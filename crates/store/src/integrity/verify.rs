@@ -117,7 +117,7 @@ fn read_logs(
     };
     let files = logs.iter().map(open).collect::<io::Result<Vec<_>>>()?;
     examine(base, &[], &files).map_err(|error| match error {
-        OpenError::Damaged(damaged) => io::Error::other(damaged.reason),
+        OpenError::Corrupt(damaged) => io::Error::other(damaged.reason),
         error => io::Error::other(error),
     })
 }

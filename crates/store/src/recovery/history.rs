@@ -1,7 +1,7 @@
 //! Validates the transaction logs after a snapshot during recovery: their zxids must be in order
 //! and without gaps, and only a torn tail may be ignored.
 
-use super::{Damaged, OpenError, damaged};
+use super::{Corrupt, OpenError, damaged};
 use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};
 use crate::log_format::{ERROR_TYPE, LogEnd, Record, Scan, known_record_at, scan_bytes};
 use crate::log_index::{LogIndex, Waypoint};
@@ -240,7 +240,7 @@ fn examine_log(
                 ));
             }
         },
-        LogEnd::Damaged(reason) => match next_name {
+        LogEnd::Corrupt(reason) => match next_name {
             Some(next) if next == last.next() && scan.has_header => {
                 notes.push(format!(
                     "{}: {reason}; ignored, because the next log continues from the last valid \
@@ -270,7 +270,7 @@ pub(super) fn proves(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
 }
 
-pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Damaged {
+pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Corrupt {
     let reason = format!(
         "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {base} with the \
          transaction logs (up to zxid {last}) leads to the same state."

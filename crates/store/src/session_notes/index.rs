@@ -13,13 +13,13 @@ const MAX_NOTES: usize = 10_000;
 
 /// Files of notes in memory. A line is decoded only when its session is asked for.
 #[derive(Debug, Default)]
-pub struct Book {
+pub struct NoteIndex {
     files: Vec<Vec<u8>>,
     /// Session, file and offset of each line, sorted.
     index: Vec<(SessionId, u32, u32)>,
 }
 
-impl Book {
+impl NoteIndex {
     /// Adds the files of a `version-2` directory, if it has any.
     ///
     /// # Errors

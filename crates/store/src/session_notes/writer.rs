@@ -232,7 +232,7 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
         let count = read_full(&*file, &mut first, 0)?;
         Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
     };
-    // As in `Book::add_directory`, the newer one is opened first so that a rename hides none.
+    // As in `NoteIndex::add_directory`, the newer one is opened first so that a rename hides none.
     let newer = open(from.join(SESSIONS), OpenMode::Read)?;
     let older = open(from.join(OLDER_SESSIONS), OpenMode::Read)?;
     for (title, source) in older.into_iter().chain(newer) {
@@ -263,7 +263,7 @@ pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::RealDisk;
-    use crate::session_notes::{Book, Client};
+    use crate::session_notes::{Client, NoteIndex};
 
     const SMALL_FILE_BYTES: u64 = 2000;
 
@@ -283,7 +283,7 @@ mod tests {
     }
 
     fn notes(directory: &Path, session: i64) -> Vec<Note> {
-        let mut book = Book::default();
+        let mut book = NoteIndex::default();
         book.add_directory(&RealDisk::shared(), directory).unwrap();
         book.notes(SessionId(session))
     }

@@ -22,14 +22,14 @@ pub struct SnapshotWriter {
     zxid: Zxid,
     name: String,
     temporary: PathBuf,
-    packer: Option<Packer>,
+    packer: Option<Compressor>,
     sum: Adler32,
     /// The uncompressed bytes.
     written: u64,
     named: bool,
 }
 
-enum Packer {
+enum Compressor {
     None(FileWriter),
     Gz(Box<flate2::write::GzEncoder<FileWriter>>),
     Snappy(SnappyWriter),
@@ -69,12 +69,12 @@ impl SnapshotWriter {
             buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
         };
         let packer = match compression {
-            Compression::None => Packer::None(file),
-            Compression::Gz => Packer::Gz(Box::new(flate2::write::GzEncoder::new(
+            Compression::None => Compressor::None(file),
+            Compression::Gz => Compressor::Gz(Box::new(flate2::write::GzEncoder::new(
                 file,
                 flate2::Compression::default(),
             ))),
-            Compression::Snappy => Packer::Snappy(SnappyWriter::new(file)),
+            Compression::Snappy => Compressor::Snappy(SnappyWriter::new(file)),
         };
         let mut writer = Self {
             disk: disk.clone(),
@@ -87,7 +87,7 @@ impl SnapshotWriter {
             written: 0,
             named: false,
         };
-        if let Some(Packer::Snappy(snappy)) = &mut writer.packer {
+        if let Some(Compressor::Snappy(snappy)) = &mut writer.packer {
             snappy.file.write_all(&SNAPPY_HEADER)?;
         }
         writer.write_all(&FILE_HEADER)?;
@@ -97,9 +97,9 @@ impl SnapshotWriter {
     /// Sets the pace of the following writes. A new writer runs at full speed.
     pub fn set_pace(&mut self, pace: Pace) {
         match self.packer.as_mut().expect("taken only by finish") {
-            Packer::None(file) => file.pace = pace,
-            Packer::Gz(gz) => gz.get_mut().pace = pace,
-            Packer::Snappy(snappy) => snappy.file.pace = pace,
+            Compressor::None(file) => file.pace = pace,
+            Compressor::Gz(gz) => gz.get_mut().pace = pace,
+            Compressor::Snappy(snappy) => snappy.file.pace = pace,
         }
     }
 
@@ -156,9 +156,9 @@ impl SnapshotWriter {
             self.seal()?;
         }
         let mut file = match self.packer.take().expect("taken only here") {
-            Packer::None(file) => file,
-            Packer::Gz(gz) => gz.finish()?,
-            Packer::Snappy(snappy) => snappy.finish()?,
+            Compressor::None(file) => file,
+            Compressor::Gz(gz) => gz.finish()?,
+            Compressor::Snappy(snappy) => snappy.finish()?,
         };
 
         // The bytes come before the name. A start takes a snapshot's name as proof that the
@@ -181,9 +181,9 @@ impl SnapshotWriter {
 impl Write for SnapshotWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self.packer.as_mut().expect("taken only by finish") {
-            Packer::None(file) => file.write_all(bytes)?,
-            Packer::Gz(gz) => gz.write_all(bytes)?,
-            Packer::Snappy(snappy) => snappy.write_all(bytes)?,
+            Compressor::None(file) => file.write_all(bytes)?,
+            Compressor::Gz(gz) => gz.write_all(bytes)?,
+            Compressor::Snappy(snappy) => snappy.write_all(bytes)?,
         }
         self.sum.write(bytes);
         self.written += bytes.len() as u64;

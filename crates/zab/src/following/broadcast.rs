@@ -4,7 +4,7 @@
 use super::{Following, Stage};
 use crate::config::Config;
 use crate::output::{ClientEvent, Output};
-use crate::packet::{self, Heartbeat, Packet, PacketKind};
+use crate::packet::{self, LeaderFlags, Packet, PacketKind};
 use crate::quorum::Sid;
 use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of, epoch_zxid};
 use bytes::Buf;
@@ -71,7 +71,7 @@ impl Following {
     /// Answers a PING: with the sessions if it asks for them, as those of ZooKeeper leaders do, and
     /// otherwise at once.
     fn pinged(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
-        let heartbeat = Heartbeat::decode(packet.data.as_deref());
+        let heartbeat = LeaderFlags::decode(packet.data.as_deref());
         if let Some(successor) = heartbeat.and_then(|heartbeat| heartbeat.successor) {
             shared.successor = Some(successor);
             return Err(LEADERSHIP_TRANSFERRED);

@@ -5,9 +5,9 @@ use super::{Following, Stage};
 use crate::config::Config;
 use crate::history::Lookup;
 use crate::lineage::compare_epochs;
-use crate::observer_master::Feeding;
+use crate::observer_master::ObserverMaster;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{self, Answer, Heartbeat, Packet, PacketKind};
+use crate::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind};
 use crate::peer::LearnerPort;
 use crate::shared::{Reason, Shared, epoch_zxid};
 use log::{info, warn};
@@ -73,7 +73,7 @@ impl Following {
                 if !self.is_observer
                     && committed.is_some_and(|committed| committed.zxid > packet.zxid)
                 {
-                    self.check_committed(shared, Answer::Lacks)?;
+                    self.check_committed(shared, HistoryMatch::Lacks)?;
                 }
                 // `one-history`: if the transaction at the cut is not the leader's, neither is
                 // what precedes it.
@@ -218,7 +218,7 @@ impl Following {
                 self.up_to_date(
                     now_ms,
                     shared,
-                    Heartbeat::decode(packet.data.as_deref()).unwrap_or_default(),
+                    LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default(),
                 );
                 Ok(())
             }
@@ -255,13 +255,13 @@ impl Following {
 
     /// Returns whether the leader's history, as far as it has arrived, holds what is committed
     /// here.
-    fn compare_committed(&self, shared: &Shared) -> Answer {
+    fn compare_committed(&self, shared: &Shared) -> HistoryMatch {
         let Some(committed) = shared.history.last_committed_on_disk() else {
-            return Answer::Unknown;
+            return HistoryMatch::Unknown;
         };
         match shared.history.seek(committed.zxid) {
-            Lookup::At(mark) if mark.differs(committed.mark) => Answer::Lacks,
-            Lookup::Absent | Lookup::Beyond => Answer::Lacks,
+            Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
+            Lookup::Absent | Lookup::Beyond => HistoryMatch::Lacks,
             Lookup::At(_) | Lookup::Earlier => {
                 compare_epochs(&shared.history, self.begin, committed.zxid)
             }
@@ -281,7 +281,7 @@ impl Following {
         self.acknowledge(shared);
     }
 
-    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
+    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: LeaderFlags) {
         debug_assert!(!shared.is_replacing(), "staged-until-complete");
         // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
@@ -305,7 +305,7 @@ impl Following {
         if let Some(link) =
             self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
         {
-            self.feeding = Some(Feeding::begin(now_ms, shared, self.epoch, link));
+            self.feeding = Some(ObserverMaster::begin(now_ms, shared, self.epoch, link));
             shared.outputs.push_back(Output::Peer(PeerStep::Listen {
                 on: true,
                 port: LearnerPort::Observers,

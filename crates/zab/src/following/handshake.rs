@@ -4,7 +4,7 @@
 use super::{Following, Stage};
 use crate::catch_up::WANTS_DIFF;
 use crate::output::{Output, PeerStep};
-use crate::packet::{Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind};
+use crate::packet::{HistoryMatch, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind};
 use crate::peer::LinkId;
 use crate::shared::{LINK_BROKEN, Reason, Shared, epoch_of, epoch_zxid};
 use crate::waiting::{JoinStep, Obstacle};
@@ -145,7 +145,7 @@ impl Following {
         self.was_upstream_member =
             info.map_or(shared.heard.leader_epoch > 0, |info| info.was_member);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
-        self.check_committed(shared, info.map_or(Answer::Unknown, |info| info.answer))?;
+        self.check_committed(shared, info.map_or(HistoryMatch::Unknown, |info| info.answer))?;
         // An observer's promise elects nobody. Binding it to a later epoch than that of its history
         // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
@@ -178,9 +178,9 @@ impl Following {
     pub(super) fn check_committed(
         &self,
         shared: &mut Shared,
-        answer: Answer,
+        answer: HistoryMatch,
     ) -> Result<(), Reason> {
-        if answer != Answer::Lacks || mutant!(CommittedGivenUp) {
+        if answer != HistoryMatch::Lacks || mutant!(CommittedGivenUp) {
             return Ok(());
         }
         let at = shared

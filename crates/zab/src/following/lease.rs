@@ -2,14 +2,14 @@
 //! heartbeats for observers, and tracks when the leader was last heard from.
 
 use super::Following;
-use crate::lease::message::Beat;
-use crate::packet::{Heartbeat, Packet};
+use crate::lease::message::LeaseMessage;
+use crate::packet::{LeaderFlags, Packet};
 use crate::shared::Shared;
 use oxkeeper_proto::mutant;
 
 impl Following {
     /// Applies the lease settings that the upstream sent in UPTODATE or a PING.
-    pub(super) fn take_terms(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
+    pub(super) fn take_terms(&mut self, now_ms: u64, shared: &mut Shared, terms: LeaderFlags) {
         let was_leased = std::mem::replace(&mut self.terms, terms).grants_leases;
         shared.is_stalled = terms.is_stalled;
         let mut vitals = shared.vitals.lock();
@@ -65,7 +65,7 @@ impl Following {
 
     /// Handles a grant that has come over the link, or passes it on to the observer that it is for.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, packet: Packet) {
-        match (Beat::of_packet(&packet), &self.feeding) {
+        match (LeaseMessage::of_packet(&packet), &self.feeding) {
             (Some(beat), Some(feeding)) if beat.to != shared.me() => {
                 feeding.pass_on(shared, beat.to, packet)
             }

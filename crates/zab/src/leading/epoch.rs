@@ -7,7 +7,7 @@ use crate::history::{History, Lookup};
 use crate::learner::{CatchUpTarget, Learner, Stage};
 use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{Answer, Packet, PacketKind, Past};
+use crate::packet::{HistoryMatch, HistorySummary, Packet, PacketKind};
 use crate::shared::{Reason, Shared, epoch_zxid};
 use crate::waiting::{JoinStep, Obstacle};
 use log::info;
@@ -73,9 +73,9 @@ impl Leading {
         // epoch, and would be unable to join after an election, too. So a leader that serves
         // resigns only for a learner that has described its history, and whose history fits this
         // one.
-        let is_of_this_history = |past: &Past| {
+        let is_of_this_history = |past: &HistorySummary| {
             past.current <= self.epoch
-                && compare_histories(&shared.history, past, true) != Answer::Lacks
+                && compare_histories(&shared.history, past, true) != HistoryMatch::Lacks
         };
         !self.is_established()
             || learner.past.as_ref().is_some_and(is_of_this_history)

@@ -10,7 +10,7 @@ use super::Leading;
 use super::survey::Survey;
 use crate::input::{Departure, Input};
 use crate::learner::{Learner, Stage};
-use crate::packet::{Heartbeat, Packet, PacketKind};
+use crate::packet::{LeaderFlags, Packet, PacketKind};
 use crate::probe::Probe;
 use crate::quorum::Sid;
 use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
@@ -41,7 +41,7 @@ enum Step {
 }
 
 /// A transfer that has begun.
-pub(super) struct HandOver {
+pub(super) struct LeadershipTransfer {
     departure: Departure,
     /// The follower that the operator has chosen.
     to: Option<Sid>,
@@ -53,7 +53,7 @@ pub(super) struct HandOver {
     trusts: bool,
 }
 
-impl HandOver {
+impl LeadershipTransfer {
     pub fn owns(&self, input: &Input) -> bool {
         self.survey.prober.owns(input)
     }
@@ -107,7 +107,7 @@ impl Leading {
         let round_trip_ms = shared.vitals.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
         let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
-        self.hand_over = Some(Box::new(HandOver {
+        self.hand_over = Some(Box::new(LeadershipTransfer {
             departure,
             to,
             step: Step::Surveying,
@@ -126,7 +126,7 @@ impl Leading {
 
     /// Handles the outcome of a probe of this leader.
     pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
-        if let Some(HandOver { survey, .. }) = self.hand_over.as_deref_mut()
+        if let Some(LeadershipTransfer { survey, .. }) = self.hand_over.as_deref_mut()
             && let Some(reached) = survey.prober.take(shared, input)
         {
             survey.hear(shared, shared.me(), Probe::Port(reached));
@@ -168,7 +168,7 @@ impl Leading {
     }
 
     /// Returns whether the transfer has to wait for more.
-    fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut HandOver) -> bool {
+    fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut LeadershipTransfer) -> bool {
         if it.step == Step::Announced {
             debug_assert!(
                 shared.history.outstanding() == 0
@@ -229,7 +229,7 @@ impl Leading {
     fn is_fit(
         &self,
         shared: &Shared,
-        hand_over: &HandOver,
+        hand_over: &LeadershipTransfer,
         candidate: &Learner,
         trusts: bool,
     ) -> bool {
@@ -254,7 +254,7 @@ impl Leading {
     }
 
     fn announce(&self, shared: &mut Shared, successor: Sid) {
-        let data = Heartbeat { successor: Some(successor), ..Heartbeat::default() }.encode();
+        let data = LeaderFlags { successor: Some(successor), ..LeaderFlags::default() }.encode();
         for learner in self.learners.iter().filter(|learner| was_told(learner)) {
             shared.send(
                 learner.link,

@@ -8,14 +8,14 @@
 
 use super::Leading;
 use crate::learner::{Learner, Stage};
-use crate::lease::message::Beat;
+use crate::lease::message::LeaseMessage;
 use crate::lease::timeout::HEARTBEAT_MS;
-use crate::packet::{Heartbeat, Packet, PacketKind};
+use crate::packet::{LeaderFlags, Packet, PacketKind};
 use crate::shared::{NOT_FOLLOWED, Reason, Shared};
 use oxkeeper_proto::mutant;
 
 #[derive(Default)]
-pub(super) struct Heartbeats {
+pub(super) struct LeaseTimer {
     /// When the learners are next checked.
     next_ms: u64,
     /// Since when the learners are told to hold leases, milliseconds.
@@ -114,8 +114,8 @@ impl Leading {
 
     /// Answers a heartbeat that has come over a link.
     pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
-        let answer =
-            Beat::of_packet(packet).and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
+        let answer = LeaseMessage::of_packet(packet)
+            .and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
         if let Some(answer) = answer {
             shared.send(self.learners[at].link, answer.to_packet());
         }
@@ -137,13 +137,13 @@ impl Leading {
         shared: &Shared,
         learner: &Learner,
         asks_for_sessions: bool,
-    ) -> Heartbeat {
-        Heartbeat {
+    ) -> LeaderFlags {
+        LeaderFlags {
             grants_leases: self.is_leased() && learner.takes_leases,
             hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
             asks_for_sessions,
             is_stalled: shared.is_stalled,
-            ..Heartbeat::default()
+            ..LeaderFlags::default()
         }
     }
 

@@ -21,12 +21,12 @@ pub fn stall_ms(tick_ms: u64) -> u64 {
 
 /// Counts the rounds for which work has waited at one position.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Standstill {
+pub(crate) struct StallCounter {
     position: Option<Zxid>,
     rounds: u64,
 }
 
-impl Standstill {
+impl StallCounter {
     /// Records how far the work is; `None` if there is none.
     fn look(&mut self, position: Option<Zxid>) {
         let stands = position.is_some() && position == self.position;
@@ -83,7 +83,7 @@ mod tests {
             (&[Some(1); 4], 500, false),
             (&[Some(1); 5], 500, true),
         ] {
-            let mut standstill = Standstill::default();
+            let mut standstill = StallCounter::default();
             positions.iter().for_each(|position| standstill.look(position.map(Zxid)));
             assert_eq!(standstill.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
         }

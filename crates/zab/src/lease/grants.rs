@@ -15,7 +15,7 @@
 //!
 //! Leases are per server, not per session, so heartbeats do not grow with the number of clients.
 
-use crate::lease::{self, Whereabouts, member_bit};
+use crate::lease::{self, SessionLocation, member_bit};
 use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
@@ -121,7 +121,7 @@ impl Grants {
 
     /// Returns the earliest time at which the session may expire: when the last lease runs out
     /// among the learners that may be serving its client. Returns 0 if there are none.
-    pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
+    pub fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
         // A learner may be serving the client if it has reported the session to this leader, and
         // its reports do not yet reach the client's read timeout. A newer report may be queued
         // behind a large write, or lost with the connection. A learner that has not reported at all

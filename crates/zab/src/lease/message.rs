@@ -1,4 +1,4 @@
-//! The wire format of the heartbeats that renew leases ([`crate::Vitals`]).
+//! The wire format of the heartbeats that renew leases ([`crate::Leases`]).
 //!
 //! They are sent on the election connections, where no large message can delay them, and also as
 //! [`PacketKind::BEAT`] on the quorum connections. ZooKeeper and Oxkeeper 0.1.0 parse a heartbeat
@@ -15,10 +15,10 @@ const MAGIC: &[u8; 4] = b"beat";
 const VERSION: i32 = 0;
 const LENGTH: usize = 74;
 
-/// The content of a [`Beat`]. Each timestamp is in milliseconds on the clock of the server that
-/// took it.
+/// The content of a [`LeaseMessage`]. Each timestamp is in milliseconds on the clock of the server
+/// that took it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum LeaseMessageKind {
     /// Learner to leader: it still follows, and asks for its lease to be renewed.
     Renew {
         /// When the learner began to request leases. It distinguishes this connection from earlier
@@ -53,19 +53,19 @@ pub(crate) enum Meaning {
     /// Sent by a server without a leader, to find out which voters it can reach.
     Probe,
     /// The answer to [`Self::Probe`], and whether the voter does not hear a leader either.
-    Reached { is_adrift: bool },
+    ProbeReply { is_adrift: bool },
 }
 
 /// A heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Beat {
+pub struct LeaseMessage {
     pub(crate) from: Sid,
     pub(crate) to: Sid,
     pub(crate) epoch: i64,
-    pub(crate) meaning: Meaning,
+    pub(crate) meaning: LeaseMessageKind,
 }
 
-impl Beat {
+impl LeaseMessage {
     /// The member that it is for.
     pub fn to(&self) -> Sid {
         self.to
@@ -79,7 +79,7 @@ impl Beat {
         let (_version, kind, flag) = (rest.get_i32(), rest.get_u8(), rest.get_u8() != 0);
         let [since_ms, sent_ms, echo_ms, span_ms] = std::array::from_fn(|_| rest.get_u64());
         let meaning = match kind {
-            1 => Meaning::Renew {
+            1 => LeaseMessageKind::Renew {
                 since_ms,
                 sent_ms,
                 echo_ms,
@@ -87,10 +87,10 @@ impl Beat {
                 via,
                 has_unleased: flag,
             },
-            2 => Meaning::Grant { sent_ms, echo_ms, age_ms: span_ms, has_unleased: flag },
-            3 => Meaning::Reported { since_ms, through_ms: echo_ms },
-            4 => Meaning::Probe,
-            5 => Meaning::Reached { is_adrift: flag },
+            2 => LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms: span_ms, has_unleased: flag },
+            3 => LeaseMessageKind::Reported { since_ms, through_ms: echo_ms },
+            4 => LeaseMessageKind::Probe,
+            5 => LeaseMessageKind::ProbeReply { is_adrift: flag },
             _ => return None,
         };
         Some(Self { from, to, epoch, meaning })
@@ -99,17 +99,22 @@ impl Beat {
     /// Writes the message, without its length.
     pub fn encode(&self) -> Bytes {
         let (kind, flag, via, times_ms) = match self.meaning {
-            Meaning::Renew { since_ms, sent_ms, echo_ms, round_trip_ms, via, has_unleased } => {
-                (1, has_unleased, via.0, [since_ms, sent_ms, echo_ms, round_trip_ms])
-            }
-            Meaning::Grant { sent_ms, echo_ms, age_ms, has_unleased } => {
+            LeaseMessageKind::Renew {
+                since_ms,
+                sent_ms,
+                echo_ms,
+                round_trip_ms,
+                via,
+                has_unleased,
+            } => (1, has_unleased, via.0, [since_ms, sent_ms, echo_ms, round_trip_ms]),
+            LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased } => {
                 (2, has_unleased, 0, [0, sent_ms, echo_ms, age_ms])
             }
-            Meaning::Reported { since_ms, through_ms } => {
+            LeaseMessageKind::Reported { since_ms, through_ms } => {
                 (3, false, 0, [since_ms, 0, through_ms, 0])
             }
-            Meaning::Probe => (4, false, 0, [0; 4]),
-            Meaning::Reached { is_adrift } => (5, is_adrift, 0, [0; 4]),
+            LeaseMessageKind::Probe => (4, false, 0, [0; 4]),
+            LeaseMessageKind::ProbeReply { is_adrift } => (5, is_adrift, 0, [0; 4]),
         };
         let mut out = Vec::with_capacity(LENGTH);
         out.put_slice(MAGIC);
@@ -134,13 +139,13 @@ impl Beat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::notification::{Doubt, Notification, encode_notification};
+    use crate::notification::{Notification, Suspicion, encode_notification};
     use crate::vote::PeerState;
 
     #[test]
     fn beats_are_read_back_and_are_no_votes() {
         for meaning in [
-            Meaning::Renew {
+            LeaseMessageKind::Renew {
                 since_ms: 1,
                 sent_ms: u64::MAX,
                 echo_ms: 2,
@@ -148,23 +153,25 @@ mod tests {
                 via: Sid(4),
                 has_unleased: true,
             },
-            Meaning::Grant { sent_ms: 1, echo_ms: 2, age_ms: 3, has_unleased: false },
-            Meaning::Reported { since_ms: 6, through_ms: 7 },
-            Meaning::Probe,
-            Meaning::Reached { is_adrift: true },
+            LeaseMessageKind::Grant { sent_ms: 1, echo_ms: 2, age_ms: 3, has_unleased: false },
+            LeaseMessageKind::Reported { since_ms: 6, through_ms: 7 },
+            LeaseMessageKind::Probe,
+            LeaseMessageKind::ProbeReply { is_adrift: true },
         ] {
-            let beat = Beat { from: Sid(1), to: Sid(-2), epoch: 9, meaning };
+            let beat = LeaseMessage { from: Sid(1), to: Sid(-2), epoch: 9, meaning };
             let message = beat.encode();
-            assert_eq!(Beat::decode(&message), Some(beat));
-            assert!((0..message.len()).all(|length| Beat::decode(&message[..length]).is_none()));
+            assert_eq!(LeaseMessage::decode(&message), Some(beat));
+            assert!(
+                (0..message.len()).all(|length| LeaseMessage::decode(&message[..length]).is_none())
+            );
             let notification = Notification::decode(&message).expect("readable");
             assert_eq!(
-                (notification.state, notification.config, Doubt::decode(&message)),
+                (notification.state, notification.config, Suspicion::decode(&message)),
                 (None, None, None)
             );
         }
         assert_eq!(
-            Beat::decode(&encode_notification(
+            LeaseMessage::decode(&encode_notification(
                 PeerState::Looking,
                 Sid(1),
                 0,

@@ -3,7 +3,7 @@
 //!
 //! [`crate::Peer`] shares its lock and its connections with client requests, which can block either
 //! for seconds. That must not make the server look dead. This state machine therefore has its own
-//! lock, and the election thread drives it through [`Vitals::hear`] and [`Vitals::tick`]. The peer
+//! lock, and the election thread drives it through [`Leases::hear`] and [`Leases::tick`]. The peer
 //! sets the role and reads the results.
 //!
 //! A renewal takes place ten times a second:
@@ -18,9 +18,9 @@
 //! Each timestamp is compared only on the server that took it, so clocks need not be synchronised.
 
 use crate::lease::grants::Grants;
-use crate::lease::message::{Beat, Meaning};
+use crate::lease::message::{LeaseMessage, LeaseMessageKind};
 use crate::lease::timeout::HEARTBEAT_MS;
-use crate::lease::{Lease, Outage, UNLIMITED, Whereabouts};
+use crate::lease::{Lease, Outage, SessionLocation, UNLIMITED};
 use crate::quorum::{Quorum, Sid};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::mutant;
@@ -35,13 +35,13 @@ const REFUSED_MS: u64 = 2000;
 
 /// The heartbeat and lease state of one server. It has its own lock, so that client requests cannot
 /// delay heartbeats.
-pub struct Vitals(Mutex<State>);
+pub struct Leases(Mutex<State>);
 
 pub(crate) struct State {
     me: Sid,
     /// The quorum rules of the active configuration and of a pending one.
     quorums: Vec<Quorum>,
-    part: Part,
+    part: LeaseRole,
     /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
     /// the role.
     base_ms: u64,
@@ -66,7 +66,7 @@ pub(crate) struct State {
 }
 
 /// Whether this server grants leases (leader), holds one (learner), or neither.
-enum Part {
+enum LeaseRole {
     None,
     Granting(Grants),
     Holding(Holding),
@@ -84,12 +84,12 @@ struct Holding {
     heard_ms: u64,
 }
 
-impl Vitals {
+impl Leases {
     pub(crate) fn new(me: Sid) -> Arc<Self> {
         Arc::new(Self(Mutex::new(State {
             me,
             quorums: Vec::new(),
-            part: Part::None,
+            part: LeaseRole::None,
             base_ms: 0,
             readers: Vec::new(),
             next_ms: 0,
@@ -117,10 +117,11 @@ impl Vitals {
     }
 
     /// Handles a heartbeat from the election connection with `from`. Returns the answer.
-    pub fn hear(&self, now_ms: u64, from: Sid, beat: Beat) -> Option<Beat> {
+    pub fn hear(&self, now_ms: u64, from: Sid, beat: LeaseMessage) -> Option<LeaseMessage> {
         // `Reported` proves that a session report has arrived only if it follows that report on the
         // quorum connection, so it is ignored here.
-        let is_fit = beat.from == from && !matches!(beat.meaning, Meaning::Reported { .. });
+        let is_fit =
+            beat.from == from && !matches!(beat.meaning, LeaseMessageKind::Reported { .. });
         is_fit.then(|| self.lock().hear(now_ms, beat, true)).flatten()
     }
 
@@ -139,7 +140,7 @@ impl Vitals {
 
     /// Returns the heartbeats that are due, for the election connections. One that cannot be sent
     /// at once may be dropped.
-    pub fn tick(&self, now_ms: u64) -> Vec<Beat> {
+    pub fn tick(&self, now_ms: u64) -> Vec<LeaseMessage> {
         let mut state = self.lock();
         if now_ms < state.next_ms {
             return Vec::new();
@@ -151,17 +152,21 @@ impl Vitals {
             .iter()
             .flat_map(Quorum::voters)
             .filter(|sid| **sid != state.me && now_ms < state.probes_until_ms);
-        let probes =
-            voters.map(|to| Beat { from: state.me, to: *to, epoch: 0, meaning: Meaning::Probe });
+        let probes = voters.map(|to| LeaseMessage {
+            from: state.me,
+            to: *to,
+            epoch: 0,
+            meaning: LeaseMessageKind::Probe,
+        });
         probes.chain(state.renewal(now_ms)).collect()
     }
 
     /// Returns the earliest time at which the leader may expire a session. By then every server has
     /// disconnected its client.
-    pub fn earliest_expiry_ms(&self, session: &Whereabouts) -> u64 {
+    pub fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
         match &self.lock().part {
-            Part::Granting(grants) => grants.earliest_expiry_ms(session),
-            Part::None | Part::Holding(_) => 0,
+            LeaseRole::Granting(grants) => grants.earliest_expiry_ms(session),
+            LeaseRole::None | LeaseRole::Holding(_) => 0,
         }
     }
 }
@@ -175,21 +180,21 @@ impl State {
     /// Starts granting leases. A quorum accepted the epoch after `elected_ms`, so no newer leader
     /// existed at that time.
     pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
-        self.part = Part::Granting(Grants::new(epoch, elected_ms));
+        self.part = LeaseRole::Granting(Grants::new(epoch, elected_ms));
     }
 
     /// Tells a leader which learners are up to date. Only these, and the observers that they feed,
     /// get leases.
     pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
-        if let Part::Granting(grants) = &mut self.part {
+        if let LeaseRole::Granting(grants) = &mut self.part {
             grants.set_learners(learners);
         }
     }
 
     /// Begins to ask a leader for leases, unless this member does already.
     pub fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
-        if !matches!(self.part, Part::Holding(_)) {
-            self.part = Part::Holding(Holding {
+        if !matches!(self.part, LeaseRole::Holding(_)) {
+            self.part = LeaseRole::Holding(Holding {
                 leader,
                 epoch,
                 via,
@@ -203,11 +208,11 @@ impl State {
     /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
     /// because every renewal confirms the old leader.
     pub fn resign(&mut self) {
-        (self.part, self.has_unleased) = (Part::None, false);
+        (self.part, self.has_unleased) = (LeaseRole::None, false);
     }
 
     pub fn has_resigned(&self) -> bool {
-        matches!(self.part, Part::None)
+        matches!(self.part, LeaseRole::None)
     }
 
     /// Records whether a learner that has no lease support is connected to this member.
@@ -282,7 +287,7 @@ impl State {
     /// Returns when a quorum last confirmed this leader, counting the leader and `present` as
     /// confirming it now. No newer leader can have been established before that time.
     pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
-        let Part::Granting(grants) = &self.part else { return None };
+        let LeaseRole::Granting(grants) = &self.part else { return None };
         Some(self.latest_quorum_ms(|sid| {
             if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }
         }))
@@ -307,14 +312,26 @@ impl State {
 impl State {
     /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
     /// answer.
-    pub fn hear(&mut self, now_ms: u64, beat: Beat, is_direct: bool) -> Option<Beat> {
-        let Beat { from, to, epoch, meaning } = beat;
+    pub fn hear(
+        &mut self,
+        now_ms: u64,
+        beat: LeaseMessage,
+        is_direct: bool,
+    ) -> Option<LeaseMessage> {
+        let LeaseMessage { from, to, epoch, meaning } = beat;
         let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
         let answer = match (meaning, &mut self.part) {
             _ if to != self.me => return None,
             (
-                Meaning::Renew { since_ms, sent_ms, echo_ms, round_trip_ms, via, has_unleased },
-                Part::Granting(grants),
+                LeaseMessageKind::Renew {
+                    since_ms,
+                    sent_ms,
+                    echo_ms,
+                    round_trip_ms,
+                    via,
+                    has_unleased,
+                },
+                LeaseRole::Granting(grants),
             ) if grants.epoch == epoch => {
                 if echo_ms > now_ms || !grants.grant(now_ms, from, via, since_ms, echo_ms) {
                     return None;
@@ -335,11 +352,12 @@ impl State {
                 };
                 let has_unleased =
                     self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
-                Meaning::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }
+                LeaseMessageKind::Grant { sent_ms: now_ms, echo_ms: sent_ms, age_ms, has_unleased }
             }
-            (Meaning::Grant { sent_ms, echo_ms, age_ms, has_unleased }, Part::Holding(holding))
-                if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms =>
-            {
+            (
+                LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased },
+                LeaseRole::Holding(holding),
+            ) if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms => {
                 (holding.echo_ms, holding.heard_ms) =
                     (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
                 if is_direct {
@@ -349,27 +367,37 @@ impl State {
                 self.renew(now_ms, echo_ms.saturating_sub(age_ms));
                 return None;
             }
-            (Meaning::Reported { since_ms, through_ms }, Part::Granting(grants))
+            (LeaseMessageKind::Reported { since_ms, through_ms }, LeaseRole::Granting(grants))
                 if grants.epoch == epoch =>
             {
                 grants.reported(from, since_ms, through_ms);
                 return None;
             }
-            (Meaning::Probe, _) => Meaning::Reached { is_adrift: self.is_adrift },
-            (Meaning::Reached { is_adrift }, _) => {
+            (LeaseMessageKind::Probe, _) => {
+                LeaseMessageKind::ProbeReply { is_adrift: self.is_adrift }
+            }
+            (LeaseMessageKind::ProbeReply { is_adrift }, _) => {
                 self.reach(now_ms, from, is_adrift);
                 return None;
             }
-            (Meaning::Renew { .. } | Meaning::Grant { .. } | Meaning::Reported { .. }, _) => {
+            (
+                LeaseMessageKind::Renew { .. }
+                | LeaseMessageKind::Grant { .. }
+                | LeaseMessageKind::Reported { .. },
+                _,
+            ) => {
                 return None;
             }
         };
-        Some(Beat { from: self.me, to: from, epoch, meaning: answer })
+        Some(LeaseMessage { from: self.me, to: from, epoch, meaning: answer })
     }
 
-    fn to_leader(&self, meaning: impl FnOnce(&Holding) -> Meaning) -> Option<Beat> {
-        let Part::Holding(holding) = &self.part else { return None };
-        Some(Beat {
+    fn to_leader(
+        &self,
+        meaning: impl FnOnce(&Holding) -> LeaseMessageKind,
+    ) -> Option<LeaseMessage> {
+        let LeaseRole::Holding(holding) = &self.part else { return None };
+        Some(LeaseMessage {
             from: self.me,
             to: holding.leader,
             epoch: holding.epoch,
@@ -378,9 +406,9 @@ impl State {
     }
 
     /// Returns the renewal request to send, if this server holds a lease.
-    pub fn renewal(&self, now_ms: u64) -> Option<Beat> {
+    pub fn renewal(&self, now_ms: u64) -> Option<LeaseMessage> {
         let (round_trip_ms, has_unleased) = (self.round_trip_ms, self.has_unleased);
-        self.to_leader(|holding| Meaning::Renew {
+        self.to_leader(|holding| LeaseMessageKind::Renew {
             since_ms: holding.since_ms,
             sent_ms: now_ms,
             echo_ms: holding.echo_ms,
@@ -391,8 +419,8 @@ impl State {
     }
 
     /// Returns the `Reported` message to send after a session report.
-    pub fn end_of_report(&self) -> Option<Beat> {
-        self.to_leader(|holding| Meaning::Reported {
+    pub fn end_of_report(&self) -> Option<LeaseMessage> {
+        self.to_leader(|holding| LeaseMessageKind::Reported {
             since_ms: holding.since_ms,
             through_ms: holding.echo_ms,
         })
@@ -402,9 +430,9 @@ impl State {
     /// this learner.
     pub fn heard_ms(&self, sid: Sid) -> u64 {
         match &self.part {
-            Part::None => 0,
-            Part::Granting(grants) => grants.granted_ms(sid),
-            Part::Holding(holding) => holding.heard_ms,
+            LeaseRole::None => 0,
+            LeaseRole::Granting(grants) => grants.granted_ms(sid),
+            LeaseRole::Holding(holding) => holding.heard_ms,
         }
     }
 

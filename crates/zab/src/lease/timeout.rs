@@ -21,12 +21,12 @@ const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 /// Tracks how long this process has run without a pause. Messages that arrived during a pause are
 /// still unread, so it must not count as silence of other servers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Awake {
+pub(crate) struct PauseTracker {
     ticked_ms: Option<u64>,
     since_ms: u64,
 }
 
-impl Awake {
+impl PauseTracker {
     /// Records a tick. Everything that arrived before it must have been handled.
     pub fn tick(&mut self, now_ms: u64) {
         if self.ticked_ms.is_none_or(|ticked_ms| now_ms > ticked_ms + PAUSE_THRESHOLD_MS) {
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn silence_begins_anew_behind_a_standstill() {
-        let mut awake = Awake::default();
+        let mut awake = PauseTracker::default();
         for now_ms in [1000, 1100, 1200, 1450] {
             awake.tick(now_ms);
         }

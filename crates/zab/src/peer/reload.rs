@@ -14,7 +14,7 @@ pub type Tail = Vec<(Zxid, Bytes)>;
 
 /// The epoch and lease under which a server serves its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tenure {
+pub struct ServingState {
     /// The epoch of its leader.
     pub epoch: i64,
     /// When that leader was last confirmed here, milliseconds.
@@ -25,7 +25,7 @@ pub struct Tenure {
     pub is_leased: bool,
 }
 
-impl Tenure {
+impl ServingState {
     /// Returns whether every client may be answered at this time, whatever its timeout.
     pub fn is_fresh(&self, now_ms: u64) -> bool {
         self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < MIN_ANSWER_MS
@@ -34,10 +34,10 @@ impl Tenure {
 
 impl Peer {
     /// Returns the current epoch and lease; `None` unless the server is serving.
-    pub fn tenure(&self, now_ms: u64) -> Option<Tenure> {
+    pub fn tenure(&self, now_ms: u64) -> Option<ServingState> {
         let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
         let base_ms = self.lease_base_ms();
-        Some(Tenure { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
+        Some(ServingState { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
     }
 
     /// Whether a lease covers the sessions of this member's clients.
@@ -91,7 +91,7 @@ impl Peer {
 
     /// Tells a new peer that clients of an earlier process are still connected. Their lease
     /// continues from its old base, and the leader is asked to avoid a snapshot.
-    pub fn restore_tenure(&mut self, tenure: Tenure) {
+    pub fn restore_tenure(&mut self, tenure: ServingState) {
         self.shared.confirmed_ms = tenure.confirmed_ms;
         self.shared.wants_diff = true;
         self.shared.vitals.lock().restore(tenure.base_ms);

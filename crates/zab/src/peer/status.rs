@@ -2,8 +2,8 @@
 
 use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
 use crate::config::Config;
-use crate::lease::state::Vitals;
-use crate::observer_master::Feeding;
+use crate::lease::state::Leases;
+use crate::observer_master::ObserverMaster;
 use crate::old_learners::SyncFailures;
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
@@ -91,7 +91,7 @@ impl Peer {
     }
 
     /// The heartbeat and lease state, which a separate thread must drive.
-    pub fn vitals(&self) -> &Arc<Vitals> {
+    pub fn vitals(&self) -> &Arc<Leases> {
         &self.shared.vitals
     }
 
@@ -230,7 +230,7 @@ impl Peer {
         match &self.state {
             State::Leading(leading) => leading.views().collect(),
             State::Following(following) => {
-                following.feeding().into_iter().flat_map(Feeding::views).collect()
+                following.feeding().into_iter().flat_map(ObserverMaster::views).collect()
             }
             _ => Vec::new(),
         }

@@ -75,7 +75,7 @@ impl Cluster {
             contact.release_ms = None;
         }
         let replaces_tree = |event: &Event| match event {
-            Event::Installing(_) | Event::Abandoned | Event::CutRefused => true,
+            Event::Installing(_) | Event::Abandoned | Event::TruncateRefused => true,
             Event::Truncated(to) => *to < member.tree().last_zxid(),
             _ => false,
         };

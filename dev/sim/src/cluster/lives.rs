@@ -139,14 +139,14 @@ impl Cluster {
                     self.open_election_links(host);
                     return;
                 }
-                Err(Death::Damaged(reason))
+                Err(Death::Corrupt(reason))
                     if is_undecidable(&self.hosts[host].disk, &reason)
                         && !self.can_be_emptied() =>
                 {
                     self.is_undecided = true;
                     return;
                 }
-                Err(Death::Damaged(reason)) => {
+                Err(Death::Corrupt(reason)) => {
                     let may_be = self.hosts[host].is_rotten
                         || self.hosts[host].is_odd
                         || is_undecidable(&self.hosts[host].disk, &reason);

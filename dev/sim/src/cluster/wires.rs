@@ -1,8 +1,8 @@
 //! The network between members: election messages, links, and directions that are cut.
 
 use super::*;
-use oxkeeper_zab::packet::{Heartbeat, RequestData, WANTS_TO_LEAD, decode_touched};
-use oxkeeper_zab::{Doubt, PacketKind, PeerStep, SyncJob};
+use oxkeeper_zab::packet::{LeaderFlags, RequestData, WANTS_TO_LEAD, decode_touched};
+use oxkeeper_zab::{PacketKind, PeerStep, Suspicion, SyncJob};
 
 impl Link {
     /// Returns whether bytes have arrived at a member's end.
@@ -110,7 +110,7 @@ impl Cluster {
             .get_mut(&(from, to))
             .and_then(|queue| queue.take(now_ms))
             .expect("it has arrived");
-        if Doubt::decode(&message).is_some()
+        if Suspicion::decode(&message).is_some()
             && [from, to].iter().any(|end| self.hosts[*end].javas_life.is_some())
         {
             // Java neither sends nor reads this.
@@ -291,7 +291,7 @@ impl Cluster {
         let mut take = |_| Ok(member.stream_snapshot());
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
         let take = (self.random.one_in(2) || !job.is_tree_committed).then_some(&mut take as _);
-        let means = Means { take, ..Means::default() };
+        let means = SyncResources { take, ..SyncResources::default() };
         let outcome = synchronise_within(&store, job, means, &mut |piece| {
             pieces.push(piece.to_vec());
             Ok(())
@@ -339,7 +339,7 @@ impl Cluster {
             self.count_forwarded(host, packet);
         }
         if let Some(link) = self.links.values_mut().find(|it| it.leader == (host, link)) {
-            let terms = Heartbeat::decode(packet.data.as_deref());
+            let terms = LeaderFlags::decode(packet.data.as_deref());
             link.has_successor |=
                 packet.kind == PacketKind::PING && terms.is_some_and(|it| it.successor.is_some());
             assert!(

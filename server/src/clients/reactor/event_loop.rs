@@ -4,7 +4,7 @@
 
 use super::{EVENTS_PER_TURN, Reactor};
 use crate::clients::tasks::ReactorTask;
-use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
+use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::{ReactorHandle, RunningReactor};
 use crate::system::clock::FrequentClock;
 use crate::system::lock_profile::{Lock, Stopwatch};
@@ -68,7 +68,7 @@ impl SharedReactor {
                 let mut reactor = unpoisoned(self.reactor.lock());
                 let mut front = unpoisoned(handle.front.lock());
                 let _stopwatch = Stopwatch::start(Lock::Turn);
-                reactor.turn(now, &mut front, &events, !is_asleep, TreeOfTurn::new(dispatcher));
+                reactor.turn(now, &mut front, &events, !is_asleep, LazyTreeGuard::new(dispatcher));
                 timeout = reactor.timeout(now.mono_ms);
             }
             let has_work =

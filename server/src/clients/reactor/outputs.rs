@@ -1,7 +1,7 @@
 //! The output buffers of a reactor's connections, the queues of those that have data to send, and
 //! the accounting against `oxkeeper.maxUnsentBytes`.
 
-use oxkeeper_replica::flow::{Budget, Ledger, Output, Retained};
+use oxkeeper_replica::flow::{Budget, Output, OutputAccount, Retained};
 use oxkeeper_replica::frame::Gap;
 use oxkeeper_replica::front::Outlets;
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ pub struct Outlet {
 /// connection is borrowed for reading.
 pub struct Outputs {
     pub outlets: Vec<Outlet>,
-    pub ledger: Ledger,
+    pub ledger: OutputAccount,
     /// Connections with new output, each once.
     pub dirty: Vec<u32>,
     /// Connections with deferred output, served round-robin. Each appears at most once.
@@ -34,7 +34,7 @@ impl Outputs {
     pub fn new(budget: &Budget) -> Self {
         Self {
             outlets: Vec::new(),
-            ledger: Ledger::new(budget),
+            ledger: OutputAccount::new(budget),
             dirty: Vec::new(),
             queue: VecDeque::new(),
             closes: Vec::new(),

@@ -23,7 +23,7 @@ const REQUEST_HEADER_BYTES: usize = 8;
 impl Reactor {
     /// Gives each ready connection one time slice. Connections that become ready again, or that do
     /// not fit into this turn, wait for the next one.
-    pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: TreeOfTurn<'_>) {
+    pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: LazyTreeGuard<'_>) {
         let counts = [self.ready.queues[0].len(), self.ready.queues[1].len()];
         let mut is_behind = false;
         for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
@@ -66,7 +66,7 @@ impl Reactor {
         now: Now,
         front: &mut Front,
         slot: u32,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Some(mut connection) = self.connections[slot as usize].take() else { return false };
         (connection.is_listed, connection.is_heavy) = (false, false);
@@ -118,7 +118,7 @@ impl Reactor {
         front: &mut Front,
         slot: u32,
         connection: &mut Connection,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         if connection.phase == Phase::Lingering {
             return self.discard_input(connection, slot);
@@ -160,7 +160,7 @@ impl Reactor {
         front: &mut Front,
         slot: u32,
         connection: &mut Connection,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Connection { stream, input, is_closed_by_peer, .. } = connection;
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
@@ -333,7 +333,7 @@ impl Reactor {
             }
         }
         self.count_plain(connection);
-        connection.phase = Phase::Word;
+        connection.phase = Phase::FourLetterCommand;
         connection.input.discard_prefix();
         front.count_received(slot, word.len());
         // The statistics in the response must include this request.
@@ -345,8 +345,13 @@ impl Reactor {
             JavaAddress(connection.peer)
         );
         let alive = Arc::downgrade(connection.alive.insert(Arc::new(())));
-        let question =
-            Question { reactor: self.index, connection: connection.id(slot), command, mask, alive };
+        let question = FourLetterRequest {
+            reactor: self.index,
+            connection: connection.id(slot),
+            command,
+            mask,
+            alive,
+        };
         if self.helpers.words.send(question).is_ok() { Beginning::Wait } else { Beginning::Broken }
     }
 

@@ -59,7 +59,8 @@ impl Reactor {
             }
             let is_logging_in = front.is_logging_in(slot);
             unfinished.logins |= is_logging_in;
-            unfinished.words |= matches!(connection.phase, Phase::Word | Phase::Answer);
+            unfinished.words |=
+                matches!(connection.phase, Phase::FourLetterCommand | Phase::Answer);
             if !connection.stream.is_protected() || !connection.phase.reads_requests() {
                 continue;
             }

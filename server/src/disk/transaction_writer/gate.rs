@@ -68,7 +68,8 @@ impl TransactionWriter {
             std::thread::sleep(INTERVAL);
         }
         info!("The transaction log is writable again");
-        dispatcher.handle(dispatcher.services.now(), is_refused.then_some(Input::SpaceIsBack));
+        dispatcher
+            .handle(dispatcher.services.now(), is_refused.then_some(Input::DiskSpaceAvailable));
         !is_refused
     }
 }

@@ -5,7 +5,7 @@
 //! batch. To avoid a deadlock, it first parks at a point where it needs no lock, and on request
 //! flushes the queue without notifying the core.
 
-use super::{SnapshotPace, TransactionWriter, die};
+use super::{SnapshotSchedule, TransactionWriter, die};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::{Backlog, LogEntry, LogWork, Pause};
 use oxkeeper_ledger::{Ledger, LedgerOptions};
@@ -47,7 +47,7 @@ impl TransactionWriter {
         &mut self,
         pause: &Pause,
         work: &mut Vec<LogWork>,
-        pace: &mut SnapshotPace,
+        pace: &mut SnapshotSchedule,
     ) {
         self.roll_if_requested();
         let dispatcher = self.dispatcher.clone();

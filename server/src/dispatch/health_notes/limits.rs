@@ -22,13 +22,13 @@ pub struct Resources {
 }
 
 #[derive(Default)]
-pub struct LimitNotes {
+pub struct LimitObservations {
     resources: Mutex<Resources>,
     /// The last long frame of each kind, path and client's host, and when it was seen.
     frames: Mutex<Vec<(LongFrame, u64)>>,
 }
 
-impl LimitNotes {
+impl LimitObservations {
     pub fn resources(&self) -> Resources {
         unpoisoned(self.resources.lock()).clone()
     }

@@ -5,8 +5,8 @@
 //! standard input. It runs the startup checks without writing any file, and prints its verdict.
 //! Both messages are JSON, and later releases may only add fields.
 
-use super::origin::{CHECK_FLAG, Program, cannot_run};
-use super::{Orders, Refusal, ensemble, handoff, ports};
+use super::origin::{CHECK_FLAG, Executable, cannot_run};
+use super::{Refusal, SignalRequests, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
@@ -71,7 +71,11 @@ fn fixed(config: &ServerConfig) -> Value {
 }
 
 /// Runs the new binary's check on this input.
-pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
+pub fn ask(
+    program: &Executable<'_>,
+    question: &Value,
+    orders: &mut SignalRequests,
+) -> Result<(), Refusal> {
     let broken =
         |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
     let prepare = || {
@@ -110,7 +114,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
 fn wait(
     child: &mut Child,
     output: &File,
-    orders: &mut Orders,
+    orders: &mut SignalRequests,
 ) -> Result<Option<ExitStatus>, Option<String>> {
     let begun = Instant::now();
     loop {
@@ -234,8 +238,8 @@ fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     for finding in preflight::check_security(config) {
         match finding {
             Finding::Bad(failure) => return Err(failure.message),
-            Finding::Odd(message) if needs_admin => return Err(message),
-            Finding::Odd(_) | Finding::Good(_) => {}
+            Finding::Warning(message) if needs_admin => return Err(message),
+            Finding::Warning(_) | Finding::Good(_) => {}
         }
     }
     let mut wanted = ports::wanted(config);

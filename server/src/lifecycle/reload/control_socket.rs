@@ -89,13 +89,13 @@ fn this_binary() -> String {
 }
 
 /// The server's side of the control socket.
-pub struct Callers {
+pub struct ControlSocket {
     /// `None` if the system has no such sockets. The signal may still work.
     listener: Option<Arc<UnixListener>>,
     waiting: Arc<Mutex<Vec<UnixStream>>>,
 }
 
-impl Callers {
+impl ControlSocket {
     /// Greets callers from now on. `inherited` are the previous binary's socket and callers.
     pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();

@@ -4,18 +4,18 @@
 
 mod transfer;
 
-use super::origin::Program;
-use super::{Load, Orders, Refusal, Reloader, Speed, check, ensemble};
+use super::origin::Executable;
+use super::{Load, Refusal, Reloader, SignalRequests, Speed, check, ensemble};
 use crate::clients::reactor::{Reactor, SharedReactor};
 use crate::clients::tasks::{ReactorTask, ReloadStep, Tasks, Unfinished};
 use crate::disk::integrity::{Depth, FileGuard, SharedFileGuard};
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer::{self, Wish};
-use crate::operator::client_admin::OnCall;
+use crate::dispatch::leadership_transfer::{self, RequestedRole};
+use crate::operator::client_admin::ClientAdmin;
 use crate::operator::ports::{CLIENTS, SECURE_CLIENTS};
-use crate::sasl::LoginBook;
+use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
@@ -23,7 +23,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Front;
-use oxkeeper_replica::reload::{Busy, Tolerance};
+use oxkeeper_replica::reload::{Busy, PauseLimit};
 use oxkeeper_replica::request::ConnId;
 use oxkeeper_zab::peer::WITHOUT_PROSPECT_MS;
 use serde_json::Value;
@@ -64,10 +64,10 @@ pub struct Running {
     pub tasks: Tasks,
     /// Weak, since other threads end when the reactors are dropped.
     pub reactors: Vec<Weak<SharedReactor>>,
-    pub on_call: Arc<OnCall>,
+    pub on_call: Arc<ClientAdmin>,
     pub http_ports: Vec<(&'static str, Arc<TcpListener>)>,
     pub locks: Arc<LockingDisk>,
-    pub book: Arc<LoginBook>,
+    pub book: Arc<SaslRegistry>,
     pub speed: Speed,
     pub files: SharedFileGuard,
 }
@@ -76,11 +76,11 @@ pub struct Running {
 pub fn hand_over(
     reloader: &Reloader,
     server: &Running,
-    orders: &mut Orders,
+    orders: &mut SignalRequests,
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
-    let (mut before, begun_ms) = (Before::default(), clock::now_ms());
+    let (mut before, begun_ms) = (Baseline::default(), clock::now_ms());
     before.note(&server.dispatcher);
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
@@ -117,13 +117,13 @@ pub fn hand_over(
 
 /// The baseline for the reported result, accumulated from the start of the reload.
 #[derive(Default)]
-struct Before {
+struct Baseline {
     was_serving: bool,
     /// The connections with a session. Those that are not preserved count as closed.
     clients: BTreeSet<ConnId>,
 }
 
-impl Before {
+impl Baseline {
     fn note(&mut self, dispatcher: &Dispatcher) {
         self.was_serving |= dispatcher.services.status.get().is_serving();
         for reactor in &dispatcher.reactors {
@@ -138,13 +138,13 @@ impl Before {
 }
 
 /// Sleeps, unless the server has to stop.
-fn nap(orders: &mut Orders, time: Duration) -> Result<(), Refusal> {
+fn nap(orders: &mut SignalRequests, time: Duration) -> Result<(), Refusal> {
     orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
 }
 
 /// Polls a condition, and returns whether it became true before the timeout.
 fn wait_until(
-    orders: &mut Orders,
+    orders: &mut SignalRequests,
     (limit, interval): (Duration, Duration),
     mut is_true: impl FnMut() -> bool,
 ) -> Result<bool, Refusal> {
@@ -195,14 +195,14 @@ impl Running {
     }
 
     /// Returns the session that tolerates the shortest pause.
-    fn tolerance(&self) -> Option<Tolerance> {
+    fn tolerance(&self) -> Option<PauseLimit> {
         let dispatcher = &self.dispatcher;
         let of_front = |front: &Front| front.tolerance(&dispatcher.core(), &dispatcher.tree());
         dispatcher.reactors.iter().filter_map(|it| of_front(&unpoisoned(it.front.lock()))).min()
     }
 
     /// Waits for a running election to finish if clients are still connected.
-    fn wait_for_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+    fn wait_for_leader(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
         let services = &self.dispatcher.services;
         let is_settled = || {
             services.status.get().is_serving()
@@ -213,7 +213,7 @@ impl Running {
     }
 
     /// Refuses a pause that would be too long. Returns how long requests in flight may take.
-    fn weigh_pause(&self, orders: &mut Orders) -> Result<Duration, Refusal> {
+    fn weigh_pause(&self, orders: &mut SignalRequests) -> Result<Duration, Refusal> {
         let dispatcher = &self.dispatcher;
         // Another member may be in its own reload.
         let has_spare = wait_until(orders, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
@@ -235,7 +235,7 @@ impl Running {
             )))
         };
         let tolerance = self.tolerance();
-        if let Some(Tolerance { pause_ms: most_ms, session, timeout_ms }) = tolerance
+        if let Some(PauseLimit { pause_ms: most_ms, session, timeout_ms }) = tolerance
             && pause_ms > most_ms
         {
             return refuse(format!(
@@ -258,7 +258,7 @@ impl Running {
     }
 
     /// Lets a follower take over if this member leads, and waits until it follows that one.
-    fn step_down(&self, orders: &mut Orders) -> Result<(), Refusal> {
+    fn step_down(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.dispatcher;
         let status = || dispatcher.services.status.get();
         // The only voter elects itself again at once.
@@ -268,7 +268,9 @@ impl Running {
         info!("Reload: transferring leadership");
         let limits = (ENSEMBLE_TIMEOUT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
-        if !wait_until(orders, limits, || leadership_transfer::ask(dispatcher, Wish::Follow))? {
+        if !wait_until(orders, limits, || {
+            leadership_transfer::ask(dispatcher, RequestedRole::Follow)
+        })? {
             if !status().leads_ensemble() {
                 return Err(Refusal::Busy(Busy::Election.to_string()));
             }
@@ -282,7 +284,7 @@ impl Running {
         let follows = || {
             // A transfer fails while all followers are in reloads of their own.
             if !dispatcher.core().peer().is_handing_over() {
-                leadership_transfer::ask(dispatcher, Wish::Follow);
+                leadership_transfer::ask(dispatcher, RequestedRole::Follow);
             }
             status().is_serving() && !status().leads_ensemble()
         };
@@ -304,12 +306,12 @@ fn stuck_log() -> Refusal {
 }
 
 /// A guard that pauses client and HTTP traffic until it is dropped.
-struct Rest<'a> {
+struct TrafficPause<'a> {
     server: &'a Running,
     http: Pause,
 }
 
-impl Rest<'_> {
+impl TrafficPause<'_> {
     fn step(&self, step: ReloadStep) -> Result<Unfinished, Refusal> {
         self.server
             .step(step)
@@ -317,7 +319,7 @@ impl Rest<'_> {
     }
 
     /// Stops accepting connections, and waits for work that cannot survive the exec.
-    fn settle(&self, before: &mut Before, orders: &mut Orders) -> Result<(), Refusal> {
+    fn settle(&self, before: &mut Baseline, orders: &mut SignalRequests) -> Result<(), Refusal> {
         let (services, begun) = (&self.server.dispatcher.services, Instant::now());
         self.server
             .http_ports
@@ -341,7 +343,7 @@ impl Rest<'_> {
     }
 }
 
-impl Drop for Rest<'_> {
+impl Drop for TrafficPause<'_> {
     fn drop(&mut self) {
         self.server.dispatcher.services.hold_reading(false);
         self.server.step(ReloadStep::Resume);
@@ -353,7 +355,7 @@ struct Exec<'a> {
     reloader: &'a Reloader,
     server: &'a Running,
     reactors: Vec<Arc<SharedReactor>>,
-    program: Program<'a>,
+    program: Executable<'a>,
     content: Option<Vec<u8>>,
     question: Value,
     callers: &'a [UnixStream],
@@ -364,7 +366,11 @@ struct Exec<'a> {
 
 impl Exec<'_> {
     /// Makes one reload attempt. If it returns, clients are being served again.
-    fn round(&self, before: &mut Before, orders: &mut Orders) -> Result<Infallible, Refusal> {
+    fn round(
+        &self,
+        before: &mut Baseline,
+        orders: &mut SignalRequests,
+    ) -> Result<Infallible, Refusal> {
         let server = self.server;
         self.files.ensure(Depth::Quick).map_err(unusable_files)?;
         server.wait_for_leader(orders)?;
@@ -379,13 +385,13 @@ impl Exec<'_> {
     fn pause(
         &self,
         limit: Duration,
-        before: &mut Before,
-        orders: &mut Orders,
+        before: &mut Baseline,
+        orders: &mut SignalRequests,
     ) -> Result<Infallible, Refusal> {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         server.step_down(orders)?;
         self.check_leader(orders)?;
-        let rest = Rest { server, http: Pause::begin() };
+        let rest = TrafficPause { server, http: Pause::begin() };
         rest.settle(before, orders)?;
         let (paused_ms, begun) = (clock::now_ms(), Instant::now());
         services.hold_reading(true);
@@ -395,7 +401,7 @@ impl Exec<'_> {
             // Another member that is being reloaded may have made this one the leader since.
             if !was_asked && services.status.get().leads_ensemble() {
                 was_asked = true;
-                leadership_transfer::ask(&server.dispatcher, Wish::Follow);
+                leadership_transfer::ask(&server.dispatcher, RequestedRole::Follow);
             }
             if !(left.requests || left.words || left.tls) || begun.elapsed() >= GRACE_PERIOD {
                 let busy = self.attempt(paused_ms, limit, before, orders)?;
@@ -409,7 +415,7 @@ impl Exec<'_> {
 
     /// Has the new binary connect to the leader. That comes after a leadership transfer, because
     /// only a leader's quorum port is open.
-    fn check_leader(&self, orders: &mut Orders) -> Result<(), Refusal> {
+    fn check_leader(&self, orders: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.server.dispatcher;
         let leader = || {
             let core = dispatcher.core();

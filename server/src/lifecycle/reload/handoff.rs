@@ -13,7 +13,7 @@ use std::os::fd::RawFd;
 pub const VERSION: u32 = 1;
 
 #[derive(Debug, Default, PartialEq)]
-pub struct Parcel {
+pub struct HandoffState {
     /// The zoo.cfg that was checked.
     pub content: Option<Vec<u8>>,
     /// The wall clock time at which the process started, before any reload.
@@ -31,7 +31,7 @@ pub struct Parcel {
     pub callers: [Vec<RawFd>; 2],
     /// Connections that are not preserved. The new binary closes them: the exec would do it with a
     /// reset, which destroys the last replies.
-    pub left: Vec<Left>,
+    pub left: Vec<DroppedConnection>,
     /// Client connections that were closed since the reload began, including those in `left`.
     pub closed: usize,
     /// The previous authentication settings; see `revalidation`.
@@ -47,13 +47,13 @@ pub struct Parcel {
 }
 
 #[derive(Debug, PartialEq)]
-pub struct Left {
+pub struct DroppedConnection {
     pub number: RawFd,
     pub session: SessionId,
     pub peer: SocketAddr,
 }
 
-impl Parcel {
+impl HandoffState {
     pub fn descriptors(&self) -> impl Iterator<Item = RawFd> {
         let ports = self.ports.iter().map(|(_, number)| number);
         let left = self.left.iter().map(|left| &left.number);
@@ -95,7 +95,7 @@ impl Parcel {
             };
         }
         let left: Vec<(RawFd, i64, SocketAddr)> = field!("left");
-        let left = left.into_iter().map(|(number, id, peer)| Left {
+        let left = left.into_iter().map(|(number, id, peer)| DroppedConnection {
             number,
             session: SessionId(id),
             peer,
@@ -155,17 +155,17 @@ mod tests {
 
     #[test]
     fn version_1_is_read_and_no_damage_of_it_panics() {
-        let parcel = Parcel::decode(OF_VERSION_1.as_bytes()).expect("valid");
+        let parcel = HandoffState::decode(OF_VERSION_1.as_bytes()).expect("valid");
         assert_eq!(parcel.content.as_deref(), Some(&b"a=\xff"[..]));
         assert_eq!(parcel.descriptors().collect::<Vec<_>>(), [6, 11, 7, 8, 3, 9, 10]);
-        assert_eq!(Parcel::decode(&parcel.encode()), Some(parcel));
-        assert_eq!(Parcel::decode(OF_VERSION_1.replace(":1,", ":2,").as_bytes()), None);
+        assert_eq!(HandoffState::decode(&parcel.encode()), Some(parcel));
+        assert_eq!(HandoffState::decode(OF_VERSION_1.replace(":1,", ":2,").as_bytes()), None);
         for at in 0..OF_VERSION_1.len() {
-            assert_eq!(Parcel::decode(&OF_VERSION_1.as_bytes()[..at]), None);
+            assert_eq!(HandoffState::decode(&OF_VERSION_1.as_bytes()[..at]), None);
             for byte in *b"-9\"[{ " {
                 let mut damaged = OF_VERSION_1.as_bytes().to_vec();
                 damaged[at] = byte;
-                Parcel::decode(&damaged);
+                HandoffState::decode(&damaged);
             }
         }
     }

@@ -3,16 +3,16 @@
 //! the tree loads. It then passes the connections to the client I/O threads and reports the result.
 
 use super::deadlines::{GuardedSockets, Table, end_output};
-use super::handoff::{self, Left, Parcel};
-use super::revalidation::Judge;
-use super::{Orders, Outcome, Running, control_socket, ports};
+use super::handoff::{self, DroppedConnection, HandoffState};
+use super::revalidation::Revalidator;
+use super::{Outcome, Running, SignalRequests, control_socket, ports};
 use crate::clients::connection::Accepted;
 use crate::clients::reactor::Adopted;
 use crate::clients::tasks::ReloadStep;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
-use crate::sasl::LoginBook;
+use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
@@ -22,7 +22,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::exec::inherit;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_monitor::four_letter::JavaAddress;
-use oxkeeper_monitor::health::{FileDamage, Repair};
+use oxkeeper_monitor::health::{FileCorruption, Repair};
 use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_net::{Admission, DescriptorSupply, Refusal, Stream, mio};
 use oxkeeper_proto::{Milestone, SessionId};
@@ -53,7 +53,7 @@ const RESULT_LIMITS_MS: (u64, u64) = (10_000, 60_000);
 const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
 /// The inherited state and descriptors, held until the tree is loaded.
-pub struct Heritage {
+pub struct InheritedState {
     state: State,
     /// The socket of each connection of the state.
     sockets: GuardedSockets,
@@ -62,12 +62,12 @@ pub struct Heritage {
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
     later_callers: Option<(UnixListener, Vec<UnixStream>)>,
-    taken: Taken,
+    taken: PendingReload,
 }
 
 /// What is left to do when the reactors have their connections.
-pub struct Taken {
-    parcel: Parcel,
+pub struct PendingReload {
+    parcel: HandoffState,
     /// Connections that have been half-closed.
     closed: Vec<(TcpStream, SessionId, SocketAddr)>,
     kept: Vec<(ConnId, SessionId)>,
@@ -90,7 +90,7 @@ pub(super) fn log_closing(session: SessionId, peer: SocketAddr, reason: &str) {
     info!("Reload: closing the connection of session {session} from {peer}: {reason}");
 }
 
-impl Heritage {
+impl InheritedState {
     /// Reads the state from a descriptor, and takes all descriptors that it names.
     pub(super) fn take(state: RawFd) -> Result<Self, Failure> {
         Self::read(state)
@@ -105,8 +105,8 @@ impl Heritage {
         let state = State::decode(&bytes).map_err(io::Error::other)?;
         let sockets = sockets.map_or_else(|| GuardedSockets::inherit(Table::of(&state)?), Ok)?;
         let damaged = || io::Error::other("its list of file descriptors is corrupt");
-        let parcel = Parcel::decode(&state.extra).ok_or_else(damaged)?;
-        let leave = |Left { number, session, peer }: &Left| {
+        let parcel = HandoffState::decode(&state.extra).ok_or_else(damaged)?;
+        let leave = |DroppedConnection { number, session, peer }: &DroppedConnection| {
             Ok((inherit_as(*number).inspect(|it: &TcpStream| end_output(it))?, *session, *peer))
         };
         let closed = parcel.left.iter().map(leave).collect::<io::Result<_>>()?;
@@ -123,7 +123,7 @@ impl Heritage {
             ports,
             locks,
             later_callers: listener.map(|listener| (listener, later)),
-            taken: Taken {
+            taken: PendingReload {
                 parcel,
                 closed,
                 kept: Vec::new(),
@@ -167,10 +167,10 @@ impl Heritage {
     pub fn judge(
         &mut self,
         config: &ServerConfig,
-        (schemes, book): (&Schemes, &LoginBook),
+        (schemes, book): (&Schemes, &SaslRegistry),
         listeners: &Listeners,
     ) {
-        let judge = Judge::new(&self.taken.parcel.terms, config, schemes, book);
+        let judge = Revalidator::new(&self.taken.parcel.terms, config, schemes, book);
         let bound = listeners.plain.as_ref().and_then(|listener| listener.local_address().ok());
         let admit = |socket: &TcpStream, connection: &reload::Connection| {
             let local =
@@ -250,12 +250,16 @@ pub struct Installed {
     /// In the order of the sockets, with an id if a front has taken it.
     connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
     sockets: GuardedSockets,
-    taken: Taken,
+    taken: PendingReload,
 }
 
 impl Installed {
     /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
-    pub fn release(self, services: &Services, reactors: usize) -> (Vec<Vec<Adopted>>, Taken) {
+    pub fn release(
+        self,
+        services: &Services,
+        reactors: usize,
+    ) -> (Vec<Vec<Adopted>>, PendingReload) {
         const TOO_LATE: &str = "the reload took too long for its session timeout";
         let Self { connections, sockets, mut taken } = self;
         let sockets = sockets.release();
@@ -309,7 +313,7 @@ impl Installed {
     }
 }
 
-impl Taken {
+impl PendingReload {
     fn close(&mut self, socket: TcpStream, connection: &reload::Connection) {
         end_output(&socket);
         self.closed.push((socket, connection.session, connection.peer));
@@ -317,7 +321,7 @@ impl Taken {
     }
 
     /// Waits until the server is serving, resumes accepting connections, and reports the result.
-    pub fn finish(self, server: &Running, orders: &mut Orders) {
+    pub fn finish(self, server: &Running, orders: &mut SignalRequests) {
         let Self { parcel, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.release();
         let Services { status, config, health, .. } = &*server.dispatcher.services;
@@ -358,7 +362,7 @@ impl Taken {
         let level = if failure.is_some() { Level::Error } else { Level::Info };
         outcome.text.lines().for_each(|line| log!(level, "{line}"));
         if let Some((what, since_ms)) = parcel.repaired {
-            let damage = FileDamage { what, since_ms, repair: Repair::Done };
+            let damage = FileCorruption { what, since_ms, repair: Repair::Done };
             if damage.is_reported(clock::now_ms()) && health.file_damage().is_none() {
                 health.set_file_damage(damage);
             }

@@ -36,15 +36,15 @@ mod signal_handling;
 pub use check::answer as answer_check;
 pub use control_socket::{Outcome, request_reload};
 pub use export::Running;
-pub use import::{Heritage, Taken};
+pub use import::{InheritedState, PendingReload};
 pub use origin::{CHECK_FLAG, Origin};
 pub use pause::{Load, Speed};
-pub use signal_handling::{End, Orders};
+pub use signal_handling::{SignalRequests, StopReason};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;
 use crate::system::failure::Failure;
-use control_socket::Callers;
+use control_socket::ControlSocket;
 use log::warn;
 use oxkeeper_monitor::service_manager;
 use rustix::time::ClockId;
@@ -83,7 +83,7 @@ impl fmt::Display for Refusal {
 pub struct Reloader {
     origin: Origin,
     receiver: Receiver,
-    callers: Callers,
+    callers: ControlSocket,
     /// The wall clock time at which the process started, before any reload.
     started_ms: i64,
     /// Shutdown signal handlers that were installed early, after a reload.
@@ -96,9 +96,9 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler or thread cannot be set up, or the inherited state is unreadable.
-    pub fn begin(origin: Origin) -> Result<(Self, Option<Heritage>), Failure> {
+    pub fn begin(origin: Origin) -> Result<(Self, Option<InheritedState>), Failure> {
         let blocked = Receiver::block().map_err(Failure::of("cannot set up signal handling"))?;
-        let mut heritage = origin.state.map(Heritage::take).transpose()?;
+        let mut heritage = origin.state.map(InheritedState::take).transpose()?;
         if let Err(error) = thread_dump::answer_sigquit() {
             eprintln!(
                 "oxkeeper: cannot handle SIGQUIT, so it will kill the server instead of printing \
@@ -108,8 +108,9 @@ impl Reloader {
         // A SIGTERM may be pending since the exec. It must cause a graceful shutdown.
         let signals = heritage.is_some().then(signals::catch).transpose()?;
         let receiver = blocked.receive().map_err(Failure::of("cannot set up signal handling"))?;
-        let callers = Callers::listen(heritage.as_mut().and_then(Heritage::take_callers));
-        let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, Heritage::started_ms);
+        let callers =
+            ControlSocket::listen(heritage.as_mut().and_then(InheritedState::take_callers));
+        let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, InheritedState::started_ms);
         Ok((Self { origin, receiver, callers, started_ms, signals }, heritage))
     }
 
@@ -117,13 +118,13 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler cannot be installed.
-    pub fn orders(&mut self) -> Result<Orders, Failure> {
+    pub fn orders(&mut self) -> Result<SignalRequests, Failure> {
         let signals = self.signals.take().map_or_else(signals::catch, Ok)?;
         self.receiver.orders(signals).map_err(Failure::of("cannot set up signal handling"))
     }
 
     /// Executes the new binary. Returns only if the reload is refused.
-    pub fn reload(&self, server: &Running, orders: &mut Orders) {
+    pub fn reload(&self, server: &Running, orders: &mut SignalRequests) {
         let callers = self.callers.take_waiting();
         service_manager::reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),

@@ -63,7 +63,7 @@ impl Origin {
     }
 
     /// Opens the binary that is now at the original path.
-    pub(super) fn program(&self) -> Result<Program<'_>, Refusal> {
+    pub(super) fn program(&self) -> Result<Executable<'_>, Refusal> {
         let unknown =
             || Refusal::Restart("cannot determine the path of the server binary".to_owned());
         let path = self.path.as_deref().ok_or_else(unknown)?;
@@ -77,7 +77,7 @@ impl Origin {
             // path.
             let runs_as = exec::path_of(&file).filter(|_| magic == *b"\x7fELF");
             let runs_as = runs_as.unwrap_or_else(|| Path::new(".").join(path));
-            Ok(Program {
+            Ok(Executable {
                 origin: self,
                 path,
                 runs_as,
@@ -100,7 +100,7 @@ pub fn cannot_run(program: &Path, error: &io::Error) -> Refusal {
 }
 
 /// An executable that is held open, so that the checked file is the one that runs.
-pub struct Program<'a> {
+pub struct Executable<'a> {
     origin: &'a Origin,
     pub path: &'a Path,
     runs_as: PathBuf,
@@ -115,7 +115,7 @@ fn stamp(file: &Metadata) -> Stamp {
     (file.ino(), file.size(), file.mtime(), file.mtime_nsec())
 }
 
-impl Program<'_> {
+impl Executable<'_> {
     /// Returns the original command line, with [`CHECK_FLAG`] as its first argument.
     pub fn check_command(&self) -> Command {
         let Origin { arguments, variables, .. } = self.origin;

@@ -6,7 +6,7 @@
 //! no handling here.
 
 use super::handoff;
-use crate::sasl::LoginBook;
+use crate::sasl::SaslRegistry;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_proto::SessionId;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 pub fn terms(
     config: &ServerConfig,
     schemes: &Schemes,
-    book: &LoginBook,
+    book: &SaslRegistry,
     connections: &[Connection],
 ) -> Value {
     let ids = connections.iter().flat_map(|connection| ids_of("sasl", &connection.identities));
@@ -44,19 +44,19 @@ fn ids_of<'a>(scheme: &'a str, identities: &'a [Identity]) -> impl Iterator<Item
 }
 
 /// Compares the authentication settings from before and after the reload.
-pub struct Judge<'a> {
+pub struct Revalidator<'a> {
     schemes: &'a Schemes,
     before: &'a Value,
     now: Value,
     logins: BTreeMap<String, Option<&'static str>>,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> Revalidator<'a> {
     pub fn new(
         before: &'a Value,
         config: &ServerConfig,
         schemes: &'a Schemes,
-        book: &LoginBook,
+        book: &SaslRegistry,
     ) -> Self {
         Self { schemes, before, now: options(config, schemes), logins: book.judge(&before["sasl"]) }
     }
@@ -107,7 +107,7 @@ mod tests {
     use oxkeeper_monitor::metrics::Metrics;
     use std::sync::Arc;
 
-    fn server(properties: &str) -> (ServerConfig, Schemes, Arc<LoginBook>) {
+    fn server(properties: &str) -> (ServerConfig, Schemes, Arc<SaslRegistry>) {
         let flags = properties.split_whitespace().map(|it| format!("-Dzookeeper.{it}"));
         let Ok(Invocation::Serve(request)) = args::parse(flags, |_| None) else { panic!() };
         let config = oxkeeper_config::load(&request).expect("valid").config;
@@ -137,7 +137,7 @@ mod tests {
             let (config, schemes, book) = server(before);
             let terms = terms(&config, &schemes, &book, &[]);
             let (config, schemes, book) = server(after);
-            let judge = Judge::new(&terms, &config, &schemes, &book);
+            let judge = Revalidator::new(&terms, &config, &schemes, &book);
             let is_closed = |id: Option<&str>| {
                 let identity = id.map(|id| Identity::new("digest", id));
                 judge.objection(identity.as_slice(), false).is_some()

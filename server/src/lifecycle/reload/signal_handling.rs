@@ -18,7 +18,7 @@ const SIGNALS: [i32; 5] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR2];
 
 /// The reason for a shutdown.
 #[derive(Clone, Copy)]
-pub enum End {
+pub enum StopReason {
     Signal(i32),
     /// A staged snapshot replaces its history.
     Restore,
@@ -48,9 +48,9 @@ impl Receiver {
     }
 
     /// Adds SIGUSR2 to the signals that end a server.
-    pub fn orders(&self, signals: Signals) -> io::Result<Orders> {
+    pub fn orders(&self, signals: Signals) -> io::Result<SignalRequests> {
         signals.add_signal(SIGUSR2)?;
-        Ok(Orders { signals, end: None, is_wanted: self.is_wanted.clone() })
+        Ok(SignalRequests { signals, end: None, is_wanted: self.is_wanted.clone() })
     }
 
     /// Blocks the signals in the signal thread. Once this returns, no handler is running.
@@ -85,30 +85,31 @@ impl Blocked {
 }
 
 /// Pending shutdown, restore and reload requests.
-pub struct Orders {
+pub struct SignalRequests {
     signals: Signals,
-    end: Option<End>,
+    end: Option<StopReason>,
     is_wanted: Arc<AtomicBool>,
 }
 
-impl Orders {
+impl SignalRequests {
     /// Returns a handle that requests a restore when it is closed.
     pub fn handle(&self) -> Handle {
         self.signals.handle()
     }
 
     /// Returns the pending shutdown request, if any.
-    pub fn end(&mut self) -> Option<End> {
+    pub fn end(&mut self) -> Option<StopReason> {
         let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
-        let restore = self.signals.is_closed().then_some(End::Restore);
-        self.end = self.end.or(signal.map(End::Signal)).or(restore);
+        let restore = self.signals.is_closed().then_some(StopReason::Restore);
+        self.end = self.end.or(signal.map(StopReason::Signal)).or(restore);
         self.end
     }
 
     /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
-    pub fn wait(&mut self) -> Option<End> {
+    pub fn wait(&mut self) -> Option<StopReason> {
         while self.end().is_none() && !self.is_wanted.swap(false, Ordering::SeqCst) {
-            self.end = self.signals.wait().find(|signal| *signal != SIGUSR2).map(End::Signal);
+            self.end =
+                self.signals.wait().find(|signal| *signal != SIGUSR2).map(StopReason::Signal);
         }
         self.end
     }

@@ -13,7 +13,7 @@ use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_monitor::admin::responses;
-use oxkeeper_monitor::log_limiter::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::inbox::Item;
 use std::hash::{BuildHasher, RandomState};
@@ -27,7 +27,7 @@ pub fn answer(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let change = |attached: &Attached| {
-        static OFF: Seldom = Seldom::new();
+        static OFF: SharedLogLimiter = SharedLogLimiter::new();
         if !config.shed_connections_enabled {
             if let Some(more) = OFF.allow() {
                 warn!(

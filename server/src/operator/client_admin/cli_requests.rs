@@ -2,12 +2,12 @@
 //! client port (`who`, `disconnect`, `endsession`). They are JSON, and run with the identities of
 //! the caller's connection.
 
-use super::{OnCall, Operator, Order, Refusal, parse_session};
+use super::{ClientAdmin, EndAction, Operator, Refusal, parse_session};
 use oxkeeper_admin_api::on_call::{HasEnded, Inquiry as Request};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
-use oxkeeper_replica::front::Inquiry;
+use oxkeeper_replica::front::AdminRequest;
 
-pub fn answer(on_call: &OnCall, inquiry: Inquiry) {
+pub fn answer(on_call: &ClientAdmin, inquiry: AdminRequest) {
     let told = carry_out(on_call, &inquiry).unwrap_or_else(|Refusal(status, error)| {
         to_line(&ErrorResponse { error, status: Some(status) })
     });
@@ -17,7 +17,7 @@ pub fn answer(on_call: &OnCall, inquiry: Inquiry) {
     reactor.wakeup.wake();
 }
 
-fn carry_out(on_call: &OnCall, inquiry: &Inquiry) -> Result<String, Refusal> {
+fn carry_out(on_call: &ClientAdmin, inquiry: &AdminRequest) -> Result<String, Refusal> {
     let request = serde_json::from_slice(&inquiry.text).map_err(|_| {
         Refusal::new(400, "This server does not support the request: upgrade the server.")
     })?;
@@ -28,9 +28,9 @@ fn carry_out(on_call: &OnCall, inquiry: &Inquiry) -> Result<String, Refusal> {
         |order, target: &str| Ok(to_line(&on_call.order(&operator, Ok(()), order, target)?));
     match request {
         Request::Who { path } => Ok(to_line(&on_call.who(ids, session, &path)?)),
-        Request::Disconnect { target } => order(Order::Disconnect, &target),
+        Request::Disconnect { target } => order(EndAction::Disconnect, &target),
         Request::End { target, now } => {
-            order(if now { Order::EndNow } else { Order::End }, &target)
+            order(if now { EndAction::EndNow } else { EndAction::End }, &target)
         }
         Request::HasEnded { target } => {
             on_call.admit(ids)?;

@@ -1,9 +1,9 @@
 //! Ensemble-wide client queries for the admin API: the busiest connections of every server, and one
 //! session's connection, ephemeral znodes and watches. Both require ADMIN on `/`.
 
-use super::fan_out::Survey;
+use super::fan_out::FanOut;
 use super::handlers::some_paths;
-use super::{OnCall, Refusal, parse_session};
+use super::{ClientAdmin, Refusal, parse_session};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::limits::may_find;
 use oxkeeper_admin_api::Session;
@@ -19,7 +19,7 @@ pub fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
     tree.get("/").is_some_and(|root| schemes.permits(root.acl(), perms::ADMIN, ids))
 }
 
-impl OnCall {
+impl ClientAdmin {
     /// # Errors
     /// The caller may not see other clients.
     pub fn admit(&self, ids: &[Identity]) -> Result<(), Refusal> {
@@ -35,7 +35,7 @@ impl OnCall {
     pub fn heaviest(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
         self.admit(ids)?;
         let work = || {
-            let mut survey = Survey::new(self);
+            let mut survey = FanOut::new(self);
             let (mut clients, mut members) = (Vec::new(), Vec::new());
             for answer in survey.ask(&Heaviest {}) {
                 let told = &answer.told;
@@ -58,7 +58,7 @@ impl OnCall {
         let (session, dispatcher) = (parse_session(session)?, &self.dispatcher);
         let may_see = |path: &str| may_find(&dispatcher.services, &dispatcher.tree(), ids, path);
         let work = || {
-            let mut survey = Survey::new(self);
+            let mut survey = FanOut::new(self);
             let answers = survey.ask(&Client { session: Session(session) });
             let home = answers.iter().find(|answer| answer.told.client.is_some());
             let tree = dispatcher.tree();

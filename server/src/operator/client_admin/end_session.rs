@@ -2,16 +2,16 @@
 //!
 //! Closing a session immediately would pass its locks on while their holder is still working. So
 //! all servers first close the connection and ban the session from reconnecting, which looks like a
-//! network failure to the client. Once the client must have noticed ([`Notice`]), one server
-//! resumes the session over a socket pair and sends an ordinary `closeSession`. This also works if
-//! the leader runs ZooKeeper.
+//! network failure to the client. Once the client must have noticed ([`DisconnectTracker`]), one
+//! server resumes the session over a socket pair and sends an ordinary `closeSession`. This also
+//! works if the leader runs ZooKeeper.
 //!
 //! None of this is persisted. If the coordinating server stops, the bans expire and the session
 //! survives. A reload preserves both bans and pending requests.
 
-use super::fan_out::{self, Survey};
+use super::fan_out::{self, FanOut};
 use super::handlers::identity_texts;
-use super::{OnCall, Refusal, parse_session, session_of};
+use super::{ClientAdmin, Refusal, parse_session, session_of};
 use crate::operator::loopback::{self, ChangeError};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
@@ -43,7 +43,7 @@ type Answer = fan_out::Answer<DisconnectResponse>;
 
 /// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Order {
+pub enum EndAction {
     Disconnect,
     End,
     /// Ends the session without waiting until its client has noticed.
@@ -70,7 +70,7 @@ impl Operator<'_> {
 
 /// Tracks when the client of a banned session must have noticed that it is disconnected.
 #[derive(Clone, Copy)]
-struct Notice {
+struct DisconnectTracker {
     timeout_ms: u64,
     /// Since when no responding server has had a connection for the session.
     since_ms: u64,
@@ -80,7 +80,7 @@ struct Notice {
     is_whole: bool,
 }
 
-impl Notice {
+impl DisconnectTracker {
     fn begin(now_ms: u64, timeout_ms: u64) -> Self {
         Self { timeout_ms, since_ms: now_ms, has_returned: false, is_whole: true }
     }
@@ -114,7 +114,7 @@ impl Notice {
 
 #[derive(Clone)]
 struct Ending {
-    notice: Notice,
+    notice: DisconnectTracker,
     by: String,
     give_up_ms: u64,
 }
@@ -137,7 +137,7 @@ impl Endings {
 }
 
 /// Returns the error for an unknown session.
-pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
+pub fn unknown(session: SessionId, survey: &FanOut<'_>) -> Refusal {
     let doubt = if survey.is_whole() {
         ""
     } else {
@@ -152,7 +152,7 @@ pub fn unknown(session: SessionId, survey: &Survey<'_>) -> Refusal {
 }
 
 /// Builds the response, which lists the closed connections.
-fn report(answers: &[Answer], survey: &Survey<'_>) -> Stopped {
+fn report(answers: &[Answer], survey: &FanOut<'_>) -> Stopped {
     let closed = answers
         .iter()
         .flat_map(|answer| answer.told.closed.iter().map(|client| answer.marked(client.clone())));
@@ -168,7 +168,7 @@ fn bar_question(session: SessionId) -> Disconnect {
     Disconnect { session: Some(Session(session)), bar_ms: Some(BAN_MS), ..Disconnect::default() }
 }
 
-impl OnCall {
+impl ClientAdmin {
     /// Executes an action on a session or, for a disconnect, an address. `admission` is the result
     /// of the port's own access checks. Every attempt is audited.
     ///
@@ -178,7 +178,7 @@ impl OnCall {
         &self,
         operator: &Operator<'_>,
         admission: Result<(), Refusal>,
-        order: Order,
+        order: EndAction,
         target: &str,
     ) -> Result<Stopped, Refusal> {
         let services = &self.dispatcher.services;
@@ -195,12 +195,14 @@ impl OnCall {
                 ));
             }
             match order {
-                Order::Disconnect => self.disconnect(operator, target),
-                Order::End | Order::EndNow => self.end(operator, parse_session(target)?, order),
+                EndAction::Disconnect => self.disconnect(operator, target),
+                EndAction::End | EndAction::EndNow => {
+                    self.end(operator, parse_session(target)?, order)
+                }
             }
         });
         if let Some(audit) = &services.audit {
-            let name = if order == Order::Disconnect { "disconnect" } else { "endSession" };
+            let name = if order == EndAction::Disconnect { "disconnect" } else { "endSession" };
             // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
             let target = match (address_of(target), session_of(target)) {
                 (Some((host, Some(port))), _) => SocketAddr::new(host, port).to_string(),
@@ -220,7 +222,7 @@ impl OnCall {
                         address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
             return Err(Refusal::new(400, text));
         }
-        let mut survey = Survey::new(self);
+        let mut survey = FanOut::new(self);
         let answers = survey.ask(&Disconnect {
             bar_ms: None,
             session: session.map(Session),
@@ -248,7 +250,7 @@ impl OnCall {
         &self,
         operator: &Operator<'_>,
         session: SessionId,
-        order: Order,
+        order: EndAction,
     ) -> Result<Stopped, Refusal> {
         if !self.dispatcher.services.status.get().is_serving() {
             return Err(Refusal::new(503, "This server has no leader: try another server."));
@@ -261,7 +263,7 @@ impl OnCall {
                 ),
             ));
         }
-        let (mut survey, by) = (Survey::new(self), operator.name());
+        let (mut survey, by) = (FanOut::new(self), operator.name());
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
         let answers = survey.ask(&match timeout_ms {
             Some(_) => bar_question(session),
@@ -273,12 +275,12 @@ impl OnCall {
             (None, None) => return Err(unknown(session, &survey)),
             // A local session has no ephemerals, and so no lock.
             (None, Some(home)) => self.finish(&mut survey, Some(home), session, &by).map(|()| 0),
-            (Some(_), _) if order == Order::EndNow => {
+            (Some(_), _) if order == EndAction::EndNow => {
                 self.finish(&mut survey, closing_member(&answers), session, &by).map(|()| 0)
             }
             (Some(timeout_ms), _) => {
                 let now_ms = clock::now_ms();
-                let mut notice = Notice::begin(now_ms, timeout_ms.unsigned_abs().into());
+                let mut notice = DisconnectTracker::begin(now_ms, timeout_ms.unsigned_abs().into());
                 notice.hear(now_ms, &answers, survey.is_whole());
                 info!(
                     "Disconnected session {session} at the request of {by}; it will be closed \
@@ -305,7 +307,7 @@ impl OnCall {
     /// Has a member close the session.
     fn finish(
         &self,
-        survey: &mut Survey<'_>,
+        survey: &mut FanOut<'_>,
         member: Option<&Answer>,
         session: SessionId,
         by: &str,
@@ -324,7 +326,7 @@ impl OnCall {
     pub fn describe_endings(&self) -> Value {
         let describe = |(session, ending): (&SessionId, &Ending)| {
             let Ending { notice, by, give_up_ms } = ending;
-            let Notice { timeout_ms, since_ms, has_returned, is_whole } = notice;
+            let DisconnectTracker { timeout_ms, since_ms, has_returned, is_whole } = notice;
             json!([session.0, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole])
         };
         unpoisoned(self.endings.pending.lock()).iter().map(describe).collect()
@@ -335,7 +337,7 @@ impl OnCall {
         let Some(thread) = self.endings.thread.get() else { return };
         let endings: Vec<_> = serde_json::from_value(described.clone()).unwrap_or_default();
         for (session, by, give_up_ms, timeout_ms, since_ms, has_returned, is_whole) in endings {
-            let notice = Notice { timeout_ms, since_ms, has_returned, is_whole };
+            let notice = DisconnectTracker { timeout_ms, since_ms, has_returned, is_whole };
             let ending = Ending { notice, by, give_up_ms };
             unpoisoned(self.endings.pending.lock()).insert(SessionId(session), ending);
         }
@@ -357,7 +359,7 @@ impl OnCall {
             self.note_end(session, &ending.by);
             return true;
         }
-        let (mut survey, begun_ms) = (Survey::new(self), clock::now_ms());
+        let (mut survey, begun_ms) = (FanOut::new(self), clock::now_ms());
         let answers = survey.ask(&bar_question(session));
         ending.notice.hear(clock::now_ms(), &answers, survey.is_whole());
         // The answers say nothing about the time after the round began.
@@ -395,7 +397,7 @@ fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
 }
 
 /// Resumes a session on this member, and closes it.
-pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
+pub fn close(on_call: &ClientAdmin, session: SessionId) -> Result<(), String> {
     let schemes = &on_call.dispatcher.services.schemes;
     // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
@@ -412,7 +414,7 @@ pub fn close(on_call: &OnCall, session: SessionId) -> Result<(), String> {
 }
 
 /// Drives the pending `endsession` requests until shutdown.
-pub fn run(on_call: &OnCall) {
+pub fn run(on_call: &ClientAdmin) {
     let pending = || unpoisoned(on_call.endings.pending.lock());
     while !on_call.is_stopping() {
         let endings = pending().clone();
@@ -454,7 +456,7 @@ mod tests {
             (vec![(closed(3000), true)], 8000),
             (vec![(quiet, true), (returned, true), (both, true)], 2000 + 8000),
         ] {
-            let mut notice = Notice::begin(0, 12_000);
+            let mut notice = DisconnectTracker::begin(0, 12_000);
             for ((told, is_whole), second) in rounds.iter().zip(0..) {
                 let answers = [Answer { member: None, told: told.clone() }];
                 notice.hear(second * 1000, &answers, *is_whole);

@@ -1,19 +1,19 @@
 //! Fans admin queries out to every server of the ensemble, including this one. It tracks which
 //! servers did not respond, so that a partial result can be reported as such.
 
-use super::OnCall;
-use super::handlers::Question;
-use crate::peers::rpc::Missing;
+use super::ClientAdmin;
+use super::handlers::Rpc;
+use crate::peers::rpc::RpcError;
 use oxkeeper_admin_api::{MissingMember, OnMember, to_line};
 use oxkeeper_zab::Sid;
 use std::collections::BTreeMap;
 
 /// A series of queries. A server that fails to answer one is skipped afterwards.
-pub struct Survey<'a> {
-    on_call: &'a OnCall,
+pub struct FanOut<'a> {
+    on_call: &'a ClientAdmin,
     /// This server's id; `None` when standalone.
     me: Option<Sid>,
-    others: BTreeMap<Sid, Option<Missing>>,
+    others: BTreeMap<Sid, Option<RpcError>>,
 }
 
 /// What a member has answered.
@@ -30,8 +30,8 @@ impl<T> Answer<T> {
     }
 }
 
-impl<'a> Survey<'a> {
-    pub fn new(on_call: &'a OnCall) -> Self {
+impl<'a> FanOut<'a> {
+    pub fn new(on_call: &'a ClientAdmin) -> Self {
         if on_call.members.is_none() {
             return Self { on_call, me: None, others: BTreeMap::new() };
         }
@@ -42,7 +42,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the answers of the members that give one. The first is this member's.
-    pub fn ask<Q: Question>(&mut self, question: &Q) -> Vec<Answer<Q::Response>> {
+    pub fn ask<Q: Rpc>(&mut self, question: &Q) -> Vec<Answer<Q::Response>> {
         let present = self.others.iter().filter(|(_, missing)| missing.is_none());
         let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
         let mut answers = self.ask_one(self.me, question).into_iter().collect::<Vec<_>>();
@@ -50,7 +50,7 @@ impl<'a> Survey<'a> {
         answers
     }
 
-    pub fn ask_one<Q: Question>(
+    pub fn ask_one<Q: Rpc>(
         &mut self,
         member: Option<Sid>,
         question: &Q,
@@ -61,11 +61,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    fn ask_others<Q: Question>(
-        &mut self,
-        others: &[Sid],
-        question: &Q,
-    ) -> Vec<Answer<Q::Response>> {
+    fn ask_others<Q: Rpc>(&mut self, others: &[Sid], question: &Q) -> Vec<Answer<Q::Response>> {
         let Some(members) = &self.on_call.members else { return Vec::new() };
         let outcomes =
             members.ask(others, to_line(&question.clone().into_request()).into(), || {
@@ -75,7 +71,7 @@ impl<'a> Survey<'a> {
         for (member, outcome) in others.iter().zip(outcomes) {
             // A member answers `null` to a request that its release does not know.
             let read = |text: Vec<u8>| serde_json::from_slice(&text).ok();
-            match outcome.and_then(|text| read(text).ok_or(Missing::Silent)) {
+            match outcome.and_then(|text| read(text).ok_or(RpcError::Silent)) {
                 Ok(told) => answers.push(Answer { member: Some(*member), told }),
                 Err(missing) => drop(self.others.insert(*member, Some(missing))),
             }
@@ -91,16 +87,16 @@ impl<'a> Survey<'a> {
     /// Returns whether a server is reachable but did not answer. A banned client could reconnect
     /// there.
     pub fn has_silent_member(&self) -> bool {
-        self.others.values().any(|missing| *missing == Some(Missing::Silent))
+        self.others.values().any(|missing| *missing == Some(RpcError::Silent))
     }
 
     /// Lists the members that have not answered, each with the cause.
     pub fn missing(&self) -> Vec<MissingMember> {
-        let entry = |(member, missing): (&Sid, &Option<Missing>)| {
+        let entry = |(member, missing): (&Sid, &Option<RpcError>)| {
             let cause = match (*missing)? {
-                Missing::Unreachable => "it is down, or its election port cannot be reached",
-                Missing::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
-                Missing::Busy => "it is overloaded",
+                RpcError::Unreachable => "it is down, or its election port cannot be reached",
+                RpcError::Silent => "it runs ZooKeeper or Oxkeeper 0.1.0, or it is stalled",
+                RpcError::Busy => "it is overloaded",
             };
             Some(MissingMember { member: member.0, cause: cause.to_owned() })
         };

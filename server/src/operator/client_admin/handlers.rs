@@ -4,9 +4,9 @@
 //! The messages are defined in [`oxkeeper_admin_api::members`]. Each lock is held only for a
 //! bounded number of connections or watches.
 
-use super::{OnCall, end_session, shortened};
+use super::{ClientAdmin, end_session, shortened};
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::peers::rpc::Asked;
+use crate::peers::rpc::RpcRequest;
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::clients::{Clients, Watch};
 use oxkeeper_admin_api::members::{
@@ -41,30 +41,30 @@ const MAX_IDENTITIES: usize = 4;
 const MAX_IDENTITY_CHARS: usize = 128;
 
 /// A request, with the type of its response.
-pub trait Question: Clone {
+pub trait Rpc: Clone {
     type Response: Serialize + DeserializeOwned;
 
     fn into_request(self) -> Request;
 
     /// Returns the response of this member.
-    fn answer(&self, on_call: &OnCall) -> Self::Response;
+    fn answer(&self, on_call: &ClientAdmin) -> Self::Response;
 }
 
 macro_rules! questions {
     ($($request:ident => $response:ty, $answer:ident;)*) => {
-        $(impl Question for $request {
+        $(impl Rpc for $request {
             type Response = $response;
 
             fn into_request(self) -> Request {
                 Request::$request(self)
             }
 
-            fn answer(&self, on_call: &OnCall) -> $response {
+            fn answer(&self, on_call: &ClientAdmin) -> $response {
                 $answer(on_call, self)
             }
         })*
 
-        fn respond(on_call: &OnCall, request: &Request) -> String {
+        fn respond(on_call: &ClientAdmin, request: &Request) -> String {
             match request {
                 Request::Serving => to_line(&on_call.dispatcher.services.status.get().is_serving()),
                 $(Request::$request(question) => to_line(&question.answer(on_call)),)*
@@ -82,7 +82,7 @@ questions! {
 }
 
 /// Answers the request of another member, with `null` if it is unknown.
-pub fn answer_member(on_call: &OnCall, asked: Asked) {
+pub fn answer_member(on_call: &ClientAdmin, asked: RpcRequest) {
     let request = serde_json::from_slice(&asked.question);
     let work = || Ok(request.map_or(to_line(&()), |request| respond(on_call, &request)));
     let told = on_call.answers.pass(|| on_call.is_stopping(), work);
@@ -91,17 +91,17 @@ pub fn answer_member(on_call: &OnCall, asked: Asked) {
     }
 }
 
-fn heaviest(on_call: &OnCall, _: &Heaviest) -> Clients {
+fn heaviest(on_call: &ClientAdmin, _: &Heaviest) -> Clients {
     on_call.views.clients(Selection { limit: HEAVIEST, ..Selection::default() })
 }
 
-fn close(on_call: &OnCall, question: &Close) -> CloseResponse {
+fn close(on_call: &ClientAdmin, question: &Close) -> CloseResponse {
     CloseResponse { error: end_session::close(on_call, question.session.0).err() }
 }
 
 /// Passes each connection of this member to `visit`, with its reactor and its locked front.
 fn each_connection(
-    on_call: &OnCall,
+    on_call: &ClientAdmin,
     mut visit: impl FnMut(&ReactorHandle, &Front, ConnectionInfo),
 ) {
     for reactor in &on_call.dispatcher.reactors {
@@ -152,7 +152,7 @@ pub fn some_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterato
 }
 
 /// Returns the figures of a session's connection, and its first watches.
-fn client(on_call: &OnCall, question: &Client) -> ClientResponse {
+fn client(on_call: &ClientAdmin, question: &Client) -> ClientResponse {
     let session = question.session.0;
     let kinds = [
         (WatcherType::Data, "data"),
@@ -197,7 +197,7 @@ const KINDS: [(Table, Mode, &str); 4] = [
 
 /// Returns the connections of `sessions`, and the watchers of the children in `names`. With
 /// `itself`, those of `path` are included, and recursive watchers above it.
-fn lock(on_call: &OnCall, question: &Lock) -> LockResponse {
+fn lock(on_call: &ClientAdmin, question: &Lock) -> LockResponse {
     let now_ms = on_call.dispatcher.services.now().wall_ms;
     let sessions: BTreeSet<SessionId> = question.sessions.iter().copied().map(SessionId).collect();
     let mut owners = Vec::new();
@@ -247,7 +247,7 @@ fn lock(on_call: &OnCall, question: &Lock) -> LockResponse {
 
 /// Closes the connections that match `session`, or `host` and optionally `port`, except that of
 /// session `except`. With `bar_ms`, also bans the session from reconnecting for that long.
-fn disconnect(on_call: &OnCall, question: &Disconnect) -> DisconnectResponse {
+fn disconnect(on_call: &ClientAdmin, question: &Disconnect) -> DisconnectResponse {
     let Disconnect { session, host, port, except, bar_ms } = *question;
     let (session, except) = (session.map(|session| session.0), except.map(SessionId));
     let dispatcher = &on_call.dispatcher;

@@ -17,7 +17,7 @@ const MAX_WAIT: Duration = Duration::from_secs(8);
 /// How often a waiting caller checks for shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct Gate {
+pub struct Throttle {
     /// The clock that measures the work.
     clock: ClockId,
     callers: AtomicUsize,
@@ -25,7 +25,7 @@ pub struct Gate {
     opens_at: Mutex<Instant>,
 }
 
-impl Gate {
+impl Throttle {
     /// Measures CPU time, for queries that mostly wait for other servers.
     pub fn of_processor_time() -> Self {
         Self::new(ClockId::ThreadCPUTime)
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn work_earns_a_rest_and_a_crowd_is_refused() {
-        let gate = Gate::of_elapsed_time();
+        let gate = Throttle::of_elapsed_time();
         let status = || gate.pass(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
         let work = || {
             let begun = Instant::now();

@@ -5,9 +5,9 @@
 //! READ or ADMIN on that child. Another client's address and identities require ADMIN on both the
 //! queried znode and the one that the client owns or watches.
 
-use super::fan_out::{Answer, Survey};
+use super::fan_out::{Answer, FanOut};
 use super::handlers::MAX_WATCHERS;
-use super::{OnCall, Refusal, shortened};
+use super::{ClientAdmin, Refusal, shortened};
 use crate::peers::rpc::PART_BYTES;
 use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
 use oxkeeper_admin_api::on_call::{Connection, Owner, Watcher, Who};
@@ -91,7 +91,7 @@ struct Lock {
 
 /// The caller of one search.
 struct Caller<'a> {
-    on_call: &'a OnCall,
+    on_call: &'a ClientAdmin,
     ids: &'a [Identity],
     session: SessionId,
     /// Caches ACL checks, because many children may share one long ACL.
@@ -105,7 +105,7 @@ pub fn child_path(parent: &str, name: &str) -> String {
     }
 }
 
-impl OnCall {
+impl ClientAdmin {
     /// Answers for a caller with these identities, and with this session if it has one.
     ///
     /// # Errors
@@ -185,7 +185,7 @@ impl Caller<'_> {
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
         let lock = self.read_lock(path)?;
         let now_ms = self.on_call.dispatcher.services.now().wall_ms;
-        let mut survey = Survey::new(self.on_call);
+        let mut survey = FanOut::new(self.on_call);
         let mut owners: BTreeMap<SessionId, OnMember<Connection>> = BTreeMap::new();
         let (mut watchers, mut watch_count) = (Vec::new(), 0);
         let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);

@@ -2,10 +2,10 @@
 
 use super::Context;
 use crate::peers::probe;
-use crate::peers::rpc::{Asked, MEMBERSHIP_PREFIX, Missing};
+use crate::peers::rpc::{MEMBERSHIP_PREFIX, RpcError, RpcRequest};
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use oxkeeper_zab::membership::{Answer, Answers};
 use oxkeeper_zab::{HostPort, Sid};
 use std::sync::mpsc::{channel, sync_channel};
@@ -26,8 +26,8 @@ pub(super) fn ask(context: &Context, servers: &[Sid], probes: bool) -> Answers {
     let outcomes = context.peers.ask(servers, request.into(), is_stopping);
     let answers = servers.iter().zip(outcomes).filter_map(|(sid, outcome)| match outcome {
         Ok(response) => Some((*sid, Answer::decode(&response))),
-        Err(Missing::Silent) => Some((*sid, Answer::Silent)),
-        Err(Missing::Unreachable | Missing::Busy) => None,
+        Err(RpcError::Silent) => Some((*sid, Answer::Silent)),
+        Err(RpcError::Unreachable | RpcError::Busy) => None,
     });
     Answers(answers.collect())
 }
@@ -35,11 +35,11 @@ pub(super) fn ask(context: &Context, servers: &[Sid], probes: bool) -> Answers {
 /// Starts the thread that answers. It is not the one that asks, since two servers would then wait
 /// for each other.
 pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), Failure> {
-    let (sender, requests) = sync_channel::<Option<Asked>>(MAX_QUEUED);
+    let (sender, requests) = sync_channel::<Option<RpcRequest>>(MAX_QUEUED);
     let for_stop = sender.clone();
     context.peers.take_membership_requests(Box::new(move |it| sender.try_send(Some(it)).is_ok()));
     let body = move || {
-        let is_running = |_: &Asked| !context.dispatcher.services.is_stopping();
+        let is_running = |_: &RpcRequest| !context.dispatcher.services.is_stopping();
         for request in requests.iter().map_while(|request| request.filter(is_running)) {
             let reaches_sender = request.question.ends_with(PROBE_SUFFIX)
                 && can_connect(context.peers.election_addresses(request.from));
@@ -49,7 +49,7 @@ pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), F
         }
     };
     let stop = move || drop(for_stop.send(None));
-    threads.spawn_until(Place::FourLetterWords, "MemberStatus", stop, body).map(drop)
+    threads.spawn_until(ShutdownStage::FourLetterCommands, "MemberStatus", stop, body).map(drop)
 }
 
 /// Returns whether one of the addresses accepts a connection. A DNS lookup cannot be cancelled, so

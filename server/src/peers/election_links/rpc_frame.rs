@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Letter {
+pub struct RpcFrame {
     pub kind: Kind,
     /// The number that the asking member has given its question.
     pub id: u64,
@@ -43,7 +43,7 @@ pub struct Letter {
     pub content: Bytes,
 }
 
-impl Letter {
+impl RpcFrame {
     pub fn new(kind: Kind, id: u64) -> Self {
         Self { kind, id, offset: 0, total: 0, content: Bytes::new() }
     }
@@ -90,7 +90,7 @@ impl ElectionLinks {
         &mut self,
         registry: &Registry,
         to: Sid,
-        letter: &Letter,
+        letter: &RpcFrame,
         now_ms: u64,
     ) -> bool {
         let Some(token) = self.remotes.get(&to).and_then(|remote| remote.link) else {
@@ -107,7 +107,7 @@ impl ElectionLinks {
 
     /// Returns the RPC frames since the last call. Those of servers outside the configuration are
     /// dropped, except for membership requests: their sender may be about to join, or have left.
-    pub fn take_letters(&mut self) -> Vec<(Sid, Letter)> {
+    pub fn take_letters(&mut self) -> Vec<(Sid, RpcFrame)> {
         let mut letters = std::mem::take(&mut self.letters);
         letters.retain(|(from, letter)| {
             self.members.contains_key(from)
@@ -120,24 +120,24 @@ impl ElectionLinks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_zab::{Beat, Notification};
+    use oxkeeper_zab::{LeaseMessage, Notification};
 
     #[test]
     fn a_letter_is_read_back_and_is_neither_a_vote_nor_a_beat() {
         for content in ["", "{\"ask\":\"clients\"}"] {
-            let letter = Letter {
+            let letter = RpcFrame {
                 offset: usize::MAX,
                 total: 7,
                 content: content.into(),
-                ..Letter::new(Kind::Question, u64::MAX)
+                ..RpcFrame::new(Kind::Question, u64::MAX)
             };
             let mut message = Vec::new();
             letter.encode(&mut message);
-            assert_eq!(Letter::decode(&message), Some(letter));
-            assert!((0..HEAD_BYTES).all(|length| Letter::decode(&message[..length]).is_none()));
+            assert_eq!(RpcFrame::decode(&message), Some(letter));
+            assert!((0..HEAD_BYTES).all(|length| RpcFrame::decode(&message[..length]).is_none()));
             let vote = Notification::decode(&message).expect("readable");
             assert_eq!((vote.state, vote.version, vote.config), (None, 0, None));
-            assert_eq!(Beat::decode(&message), None);
+            assert_eq!(LeaseMessage::decode(&message), None);
         }
     }
 }

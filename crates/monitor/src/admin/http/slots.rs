@@ -6,7 +6,7 @@
 //! transfers that keep that rate therefore outlast clients that stall or trickle.
 
 use super::MIN_BYTES_PER_SECOND;
-use crate::log_limiter::Seldom;
+use crate::log_limiter::SharedLogLimiter;
 use log::warn;
 use oxkeeper_base::unpoisoned;
 use std::collections::HashMap;
@@ -25,28 +25,28 @@ const EVICTION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A request's priority for a handler slot.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Urgency {
+pub(super) enum Priority {
     /// May use seven eighths of the slots.
-    Usual,
+    Normal,
     /// May use another sixteenth. These probes take the core lock, so they can pile up too.
     Readiness,
     /// Never waits, since its handler takes no lock.
     Liveness,
 }
 
-impl Urgency {
+impl Priority {
     pub(super) fn of(path: &str) -> Self {
         match path {
             "/livez" => Self::Liveness,
             "/readyz" | "/quorumz" => Self::Readiness,
-            _ => Self::Usual,
+            _ => Self::Normal,
         }
     }
 
     fn most_working(self, places: usize) -> usize {
         let usual = (places * 7 / 8).max(1);
         match self {
-            Self::Usual => usual,
+            Self::Normal => usual,
             Self::Readiness => usual + (places / 16).max(1),
             Self::Liveness => usize::MAX,
         }
@@ -55,7 +55,7 @@ impl Urgency {
 
 /// The open connections of a port.
 #[derive(Default)]
-pub(super) struct Places {
+pub(super) struct Slots {
     table: Mutex<Table>,
     /// Notified when a connection stops working, is replaced, or ends.
     changed: Condvar,
@@ -86,7 +86,7 @@ enum State {
     Waits,
     Works,
     /// Its socket is shut down, and its thread is about to end.
-    Replaced,
+    Evicted,
 }
 
 impl Table {
@@ -98,13 +98,13 @@ impl Table {
     fn replace(&mut self, may_go: impl Fn(&Entry) -> bool) -> Option<SocketAddr> {
         let waiting = self.entries.values_mut().filter(|entry| entry.state == State::Waits);
         let entry = waiting.filter(|entry| may_go(entry)).min_by_key(|entry| entry.paid_until)?;
-        (entry.state, entry.answer_bytes) = (State::Replaced, 0);
+        (entry.state, entry.answer_bytes) = (State::Evicted, 0);
         let _ = entry.stream.shutdown(Shutdown::Both);
         Some(entry.peer)
     }
 }
 
-impl Places {
+impl Slots {
     fn table(&self) -> MutexGuard<'_, Table> {
         unpoisoned(self.table.lock())
     }
@@ -115,8 +115,8 @@ impl Places {
         stream: &Arc<TcpStream>,
         peer: SocketAddr,
         most: usize,
-    ) -> Place {
-        static REPLACED: Seldom = Seldom::new();
+    ) -> Slot {
+        static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
         let mut table = self.table();
         table.most = most;
         let room = most.saturating_sub(table.count(State::Works)).max(MIN_WAITING.min(most));
@@ -125,7 +125,7 @@ impl Places {
         if too_many > 0 {
             (0..too_many).for_each(|_| replaced = table.replace(|_| true));
             self.changed.notify_all();
-            let is_leaving = |table: &mut Table| table.count(State::Replaced) > 0;
+            let is_leaving = |table: &mut Table| table.count(State::Evicted) > 0;
             let waited = self.changed.wait_timeout_while(table, EVICTION_TIMEOUT, is_leaving);
             table = unpoisoned(waited).0;
         }
@@ -143,17 +143,17 @@ impl Places {
                  {slowest}. Make that client close its connections, or block it{more}"
             );
         }
-        Place { places: self.clone(), number }
+        Slot { places: self.clone(), number }
     }
 }
 
 /// A connection's entry, removed when this is dropped.
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct Slot {
+    places: Arc<Slots>,
     number: u64,
 }
 
-impl Place {
+impl Slot {
     fn entry<'t>(&self, table: &'t mut Table) -> &'t mut Entry {
         table.entries.get_mut(&self.number).expect("only its place removes an entry")
     }
@@ -165,7 +165,7 @@ impl Place {
 
     /// Notes that an answer is sent from now on, which takes so much memory.
     pub(super) fn begin_answer(&self, bytes: usize) {
-        static STALLED_READER: Seldom = Seldom::new();
+        static STALLED_READER: SharedLogLimiter = SharedLogLimiter::new();
         let (mut table, now) = (self.places.table(), Instant::now());
         let entry = self.entry(&mut table);
         (entry.paid_until, entry.answer_bytes) = (now, bytes);
@@ -200,7 +200,7 @@ impl Place {
     ///
     /// # Errors
     /// It has been replaced.
-    pub(super) fn work(&self, urgency: Urgency) -> io::Result<()> {
+    pub(super) fn work(&self, urgency: Priority) -> io::Result<()> {
         let must_wait = |table: &mut Table| {
             self.entry(table).state == State::Waits
                 && table.count(State::Works) >= urgency.most_working(table.most)
@@ -208,7 +208,7 @@ impl Place {
         let waited = self.places.changed.wait_while(self.places.table(), must_wait);
         let mut table = unpoisoned(waited);
         let entry = self.entry(&mut table);
-        if entry.state == State::Replaced {
+        if entry.state == State::Evicted {
             return Err(io::Error::other("evicted by a new connection"));
         }
         entry.state = State::Works;
@@ -226,7 +226,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.places.table().entries.remove(&self.number);
         self.places.changed.notify_all();
@@ -239,29 +239,29 @@ mod tests {
     use std::net::TcpListener;
 
     /// Returns places of one port whose connections have waited for 50, 40, 30, 20 and 10 s.
-    fn five() -> (Vec<Place>, impl Fn() -> Place) {
+    fn five() -> (Vec<Slot>, impl Fn() -> Slot) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let (address, places) = (listener.local_addr().expect("bound"), Arc::<Places>::default());
+        let (address, places) = (listener.local_addr().expect("bound"), Arc::<Slots>::default());
         let add = move || {
             let _open = &listener;
             places.take(&Arc::new(TcpStream::connect(address).expect("it listens")), address, 5)
         };
-        let all: Vec<Place> = (0..5).map(|_| add()).collect();
+        let all: Vec<Slot> = (0..5).map(|_| add()).collect();
         for (place, seconds) in all.iter().zip([50, 40, 30, 20, 10]) {
             place.entry(&mut place.places.table()).paid_until -= Duration::from_secs(seconds);
         }
         (all, add)
     }
 
-    fn replaced(all: &[Place]) -> Vec<usize> {
-        let is_gone = |at: &usize| all[*at].work(Urgency::Liveness).is_err();
+    fn replaced(all: &[Slot]) -> Vec<usize> {
+        let is_gone = |at: &usize| all[*at].work(Priority::Liveness).is_err();
         (0..all.len()).filter(is_gone).collect()
     }
 
     #[test]
     fn who_works_or_keeps_the_rate_stays_and_who_trickles_goes() {
         let (all, add) = five();
-        all[0].work(Urgency::Usual).expect("it has a place");
+        all[0].work(Priority::Normal).expect("it has a place");
         all[1].transferred(10 << 20);
         all[2].transferred(100);
         let _new = add();

@@ -13,7 +13,7 @@ pub(super) struct Wire<'a> {
     /// `None` on a plain connection.
     pub(super) tls: Option<Session>,
     pub(super) handler: &'a dyn Handler,
-    pub(super) place: &'a Place,
+    pub(super) place: &'a Slot,
 }
 
 impl Wire<'_> {
@@ -152,7 +152,7 @@ pub(super) fn converse(
                 return hang_up(wire);
             }
         };
-        let urgency = Urgency::of(&head.request.path);
+        let urgency = Priority::of(&head.request.path);
         place.work(urgency)?;
         let is_head = head.request.method == "HEAD";
         let mut body = Body {
@@ -345,7 +345,7 @@ pub struct Body<'a, 'w> {
     /// Limit for one read; by default that of the connection.
     patience: Option<Duration>,
     /// That of the request, as long as the handler works on it.
-    urgency: Option<Urgency>,
+    urgency: Option<Priority>,
 }
 
 impl Body<'_, '_> {

@@ -1,13 +1,13 @@
 //! The health check `membership`: how serious a wait of `oxkeeper.autoReconfig` is.
 
-use super::{Draft, Past, age_ms, patience_ms};
+use super::{Draft, HealthHistory, age_ms, patience_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::membership::Wait;
 
 /// DNS caches and the kubelet's delivery of a ConfigMap make a normal rollout wait up to this long.
 const ROLLOUT_GRACE_MS: u64 = 180_000;
 
-pub(super) fn finding(facts: &Facts, past: &Past) -> Option<Draft> {
+pub(super) fn finding(facts: &Facts, past: &HealthHistory) -> Option<Draft> {
     let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
     let (grace_ms, severity) = match wait {
         Wait::Founder(_) | Wait::RecordedVoters { .. } | Wait::OtherLeader { .. } => {

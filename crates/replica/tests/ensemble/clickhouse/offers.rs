@@ -1,7 +1,7 @@
 //! Who is offered which flags, what other clients notice, and what happens at an election.
 
 use super::*;
-use oxkeeper_replica::clickhouse::{Hindrance, Offer};
+use oxkeeper_replica::clickhouse::{Offer, Restriction};
 use oxkeeper_replica::front::Flow;
 
 fn alone() -> [Op; 4] {
@@ -97,7 +97,7 @@ fn a_real_znode_switches_the_dialect_off_while_it_exists() {
     world.ask(java, Op::creation(1, FLAGS_PATH, EPHEMERAL, perms::ALL));
     assert!(marked.iter().all(|client| world.is_closed(*client)) && !world.is_closed(java));
     let Member { tree, front, .. } = &mut world.members[0];
-    let expected = Offer { features: Features::NONE, hindrance: Some(Hindrance::RealNode) };
+    let expected = Offer { features: Features::NONE, hindrance: Some(Restriction::RealNode) };
     assert_eq!(dialects[0].offer(tree), expected);
     assert!(!front.restore_keeper_mark(tree, java.slot, Features::READS));
 
@@ -128,7 +128,7 @@ fn a_mark_is_restored_only_where_the_option_is_on() {
 fn under_a_leader_without_the_dialect_only_reads_are_offered() {
     let (mut world, dialects) = Ensemble::speaking([true, true, false], |_| {});
     let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).hindrance);
-    assert_eq!(offers, [Some(Hindrance::Leader), Some(Hindrance::Disabled)]);
+    assert_eq!(offers, [Some(Restriction::Leader), Some(Restriction::Disabled)]);
     let reader = world.clickhouse_with(0, Features::READS);
     for op in &alone()[1..] {
         let client = world.clickhouse_with(0, Features::READS);
@@ -161,7 +161,7 @@ fn a_member_in_read_only_mode_offers_only_reads() {
     now.mono_ms += 2000;
     core.handle(now, tree, Input::Tick);
     assert!(core.is_read_only());
-    let expected = Offer { features: Features::READS, hindrance: Some(Hindrance::NoLeader) };
+    let expected = Offer { features: Features::READS, hindrance: Some(Restriction::NoLeader) };
     assert_eq!(dialects[0].offer(tree), expected);
 }
 

@@ -1,16 +1,16 @@
 //! Failure detection by agreement. A learner abandons a silent leader only if other voters have
 //! lost contact too, so that one bad connection causes no election (`one-link-elects-nobody`).
 //!
-//! After a heartbeat timeout, a server sends a `Doubt` to the voters on every tick. A voter agrees
-//! if it also gets no heartbeats, or is not connected to that leader. A voter's own query counts as
-//! agreement.
+//! After a heartbeat timeout, a server sends a `Suspicion` to the voters on every tick. A voter
+//! agrees if it also gets no heartbeats, or is not connected to that leader. A voter's own query
+//! counts as agreement.
 //!
 //! A leader without heartbeats from a quorum asks in the same way, and steps down only if the
 //! replies show that its followers have left. If the whole network is down no election could
 //! succeed, and the lease protects the clients either way (`silence-is-noticed`).
 
 use crate::lease::timeout::{HEARTBEAT_MS, Suspect};
-use crate::notification::{Doubt, Notification};
+use crate::notification::{Notification, Suspicion};
 use crate::peer::{Peer, State};
 use crate::quorum::Sid;
 use crate::shared::{LEADER_SILENT, NO_ANSWER};
@@ -27,7 +27,7 @@ const MAX_RECONNECT_MS: u64 = 1500;
 
 /// Tracks which voters also suspect the current leader.
 #[derive(Default)]
-pub(in crate::peer) struct Doubts {
+pub(in crate::peer) struct Suspicions {
     /// When each voter has agreed last, milliseconds.
     agreed: BTreeMap<Sid, u64>,
     /// When the voters were asked last, milliseconds.
@@ -36,7 +36,7 @@ pub(in crate::peer) struct Doubts {
     excused_until_ms: u64,
 }
 
-impl Doubts {
+impl Suspicions {
     fn has_agreed(&self, now_ms: u64, sid: Sid) -> bool {
         self.agreed.get(&sid).is_some_and(|at_ms| now_ms < at_ms + VALID_MS)
     }
@@ -106,7 +106,7 @@ impl Peer {
             && !mutant!(SilenceTolerated)
         {
             // The others wait for this agreement.
-            self.send_doubts(leader, Doubt { epoch, is_question: false });
+            self.send_doubts(leader, Suspicion { epoch, is_question: false });
             let heard_ms = now_ms - self.leader_silence_ms(now_ms).unwrap_or(0);
             self.pauses.suspect(Suspect { leader, heard_ms, is_offline: self.is_leader_offline() });
             self.leave(now_ms, LEADER_SILENT);
@@ -127,7 +127,7 @@ impl Peer {
         }
         if self.doubts.asked_ms.is_none_or(|asked_ms| now_ms >= asked_ms + HEARTBEAT_MS) {
             self.doubts.asked_ms = Some(now_ms);
-            self.send_doubts(leader, Doubt { epoch, is_question: true });
+            self.send_doubts(leader, Suspicion { epoch, is_question: true });
         }
     }
 
@@ -150,7 +150,7 @@ impl Peer {
     }
 
     /// Sends a doubt to the other voters. A leader also tells its observers.
-    fn send_doubts(&mut self, leader: Sid, doubt: Doubt) {
+    fn send_doubts(&mut self, leader: Sid, doubt: Suspicion) {
         let Some(election) = &mut self.election else { return };
         let (me, config) = (self.shared.me(), &self.shared.config);
         let others = config.members.keys().filter(|sid| ![me, leader].contains(sid));
@@ -160,7 +160,7 @@ impl Peer {
     }
 
     /// Handles another server's suspicion of a leader.
-    pub(in crate::peer) fn hear_doubt(&mut self, now_ms: u64, from: Sid, doubt: Doubt) {
+    pub(in crate::peer) fn hear_doubt(&mut self, now_ms: u64, from: Sid, doubt: Suspicion) {
         let is_own_leader = match &self.state {
             State::Following(following) => following.epoch() == doubt.epoch,
             State::Leading(leading) => leading.epoch() == doubt.epoch,
@@ -178,7 +178,7 @@ impl Peer {
             && agrees
             && let Some(election) = &mut self.election
         {
-            election.send_doubt(from, Doubt { is_question: false, ..doubt });
+            election.send_doubt(from, Suspicion { is_question: false, ..doubt });
         }
         self.watch_leader(now_ms);
         self.settle_role(now_ms);

@@ -20,7 +20,7 @@ pub const WITHOUT_PROSPECT_MS: u64 = 1000;
 
 /// Times are milliseconds.
 #[derive(Default)]
-pub(in crate::peer) struct Prospects {
+pub(in crate::peer) struct Isolation {
     /// When this server last had a leader, or the prospect of one.
     prospect_ms: u64,
     /// When the fault last looked like a silent outage.
@@ -42,7 +42,7 @@ impl Peer {
     /// Returns for how long this process has run without a reason to keep its clients.
     /// It is measured by [`crate::Input::Tick`], which is due at [`Self::next_watch_ms`] for that.
     pub fn without_prospect_ms(&self, now_ms: u64) -> u64 {
-        let Prospects { prospect_ms, silent_ms, .. } = self.prospects;
+        let Isolation { prospect_ms, silent_ms, .. } = self.prospects;
         self.shared.awake.silence_ms(prospect_ms.max(silent_ms), now_ms)
     }
 

@@ -3,14 +3,15 @@
 //! `execve` with the sockets left open.
 
 use super::{
-    Before, Exec, GRACE_PERIOD, INTERVAL, read_configuration, stuck_log, unusable_files, wait_until,
+    Baseline, Exec, GRACE_PERIOD, INTERVAL, read_configuration, stuck_log, unusable_files,
+    wait_until,
 };
 use crate::clients::reactor::Reactor;
 use crate::disk::transaction_writer::PausedWriter;
 use crate::lifecycle::reload::deadlines::{self, Table};
-use crate::lifecycle::reload::handoff::{self, Left, Parcel};
+use crate::lifecycle::reload::handoff::{self, DroppedConnection, HandoffState};
 use crate::lifecycle::reload::origin::cannot_run;
-use crate::lifecycle::reload::{Orders, Refusal, import, revalidation};
+use crate::lifecycle::reload::{Refusal, SignalRequests, import, revalidation};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::info;
@@ -58,8 +59,8 @@ impl Exec<'_> {
         &self,
         paused_ms: u64,
         limit: Duration,
-        before: &mut Before,
-        orders: &mut Orders,
+        before: &mut Baseline,
+        orders: &mut SignalRequests,
     ) -> Result<Busy, Refusal> {
         let dispatcher = &*self.server.dispatcher;
         let services = &dispatcher.services;
@@ -115,8 +116,8 @@ impl Exec<'_> {
         locked: &Locked<'_>,
         mut state: State,
         paused_ms: u64,
-        before: &mut Before,
-        orders: &mut Orders,
+        before: &mut Baseline,
+        orders: &mut SignalRequests,
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
         let dispatcher = &self.server.dispatcher;
@@ -172,7 +173,7 @@ impl Exec<'_> {
         state: &State,
         first: &Reactor,
         later_callers: &[UnixStream],
-    ) -> Parcel {
+    ) -> HandoffState {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
@@ -181,7 +182,7 @@ impl Exec<'_> {
         let repaired_now = damage.as_ref().filter(|it| it.since_ms >= self.begun_ms);
         remarks
             .extend(repaired_now.map(|it| format!("The data files were repaired ({})", it.what)));
-        Parcel {
+        HandoffState {
             content: self.content.clone(),
             started_ms: self.reloader.started_ms,
             paused_ms,
@@ -259,7 +260,7 @@ fn leave_out(
     reactors: &[MutexGuard<'_, Reactor>],
     fronts: &[&Front],
     kept: &BTreeSet<RawFd>,
-) -> Vec<Left> {
+) -> Vec<DroppedConnection> {
     let mut left = Vec::new();
     for (reactor, front) in reactors.iter().zip(fronts) {
         for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
@@ -271,7 +272,7 @@ fn leave_out(
                 };
                 import::log_closing(session, socket.peer, reason);
             }
-            left.push(Left { number: socket.number, session, peer: socket.peer });
+            left.push(DroppedConnection { number: socket.number, session, peer: socket.peer });
         }
     }
     left

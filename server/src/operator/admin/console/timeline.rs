@@ -154,14 +154,14 @@ impl Records {
 
 /// The cumulative histograms at the last sample.
 #[derive(Default)]
-struct Known {
+struct Histograms {
     reads: Distribution,
     writes: Distribution,
     syncs: Distribution,
     slow_syncs: u64,
 }
 
-impl Known {
+impl Histograms {
     fn read(metrics: &Metrics) -> Self {
         let all = metrics.distributions();
         Self {
@@ -200,14 +200,21 @@ struct Recorder {
     records: Arc<Mutex<Records>>,
     dispatcher: Weak<Dispatcher>,
     looks: u32,
-    known: Known,
+    known: Histograms,
     sampled_ms: u64,
     leader: Option<Sid>,
 }
 
 impl Recorder {
     fn new(records: Arc<Mutex<Records>>, dispatcher: Weak<Dispatcher>) -> Self {
-        Self { records, dispatcher, looks: 0, known: Known::default(), sampled_ms: 0, leader: None }
+        Self {
+            records,
+            dispatcher,
+            looks: 0,
+            known: Histograms::default(),
+            sampled_ms: 0,
+            leader: None,
+        }
     }
 
     /// Polls the server once. Returns whether it is still running.
@@ -237,7 +244,7 @@ impl Recorder {
     }
 
     fn sample(&mut self, metrics: &Metrics, mono_ms: u64, wall_ms: i64) {
-        let known = Known::read(metrics);
+        let known = Histograms::read(metrics);
         let earlier = std::mem::replace(&mut self.known, known);
         let elapsed_ms = mono_ms.saturating_sub(std::mem::replace(&mut self.sampled_ms, mono_ms));
         let mut records = unpoisoned(self.records.lock());
@@ -323,9 +330,9 @@ mod tests {
             })
         };
         observe(100, 50);
-        let earlier = Known::read(&metrics);
+        let earlier = Histograms::read(&metrics);
         observe(10, 2);
-        let [reads, writes, p50, p99, ..] = Known::read(&metrics).sample(&earlier, 5.0);
+        let [reads, writes, p50, p99, ..] = Histograms::read(&metrics).sample(&earlier, 5.0);
         assert_eq!((reads, writes, p50, p99), (2.0, 0.0, 2.0, 2.0));
     }
 }
