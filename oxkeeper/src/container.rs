@@ -90,7 +90,7 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
         matches!(files, [Ok(named), Ok(own)] if named == own)
     };
     let mut options = match arguments.first().map(String::as_str) {
-        Some("cli") => Vec::from_iter(login_of("Client {", variable)),
+        Some("cli") => Vec::from_iter(jaas_option("Client {", variable)),
         Some("preflight") if arguments.iter().any(is_own_file) => server_auth_options(variable),
         Some("status" | "4lw") => Vec::new(),
         _ => return,
@@ -105,20 +105,21 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
 
 fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
     // A zoo.cfg that was not made from the variables lacks these lines.
-    let lines = security_settings::login_lines(variable).into_iter();
+    let lines = security_settings::client_sasl_lines(variable).into_iter();
     let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
-    login_of("Server {", variable).into_iter().chain(lines).collect()
+    jaas_option("Server {", variable).into_iter().chain(lines).collect()
 }
 
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
 /// Returns the option that names the JAAS file of this container, if there is one with this section
 /// and the flags name no other.
-fn login_of(section: &str, variable: Variable<'_>) -> Option<String> {
+fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
         |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [usual, spare] = jaas_files(variable);
-    let files = [Some(spare).filter(|_| security_settings::asks_for_logins(variable)), Some(usual)];
+    let files =
+        [Some(spare).filter(|_| security_settings::requires_client_sasl(variable)), Some(usual)];
     let file =
         files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
     Some(format!("{JAAS_OPTION}{}", file.display()))
@@ -142,7 +143,11 @@ fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
 
 /// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
 /// file in the data directory is written again at each start.
-fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Result<(), Failure> {
+fn write_jaas_file(
+    zoo_cfg: &Path,
+    variable: Variable<'_>,
+    is_given_away: bool,
+) -> Result<(), Failure> {
     let [usual, spare] = jaas_files(variable);
     let set = settings(zoo_cfg, variable)?;
     if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
@@ -185,7 +190,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
             [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")]
         {
             fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
-            give_away(directory).map_err(|error| Failure::of_file(directory, &error))?;
+            chown_recursive(directory).map_err(|error| Failure::of_file(directory, &error))?;
         }
         command.uid(USER).gid(USER);
     }
@@ -201,8 +206,8 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         let further =
             std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
-    } else if starts && security_settings::asks_for_logins(variable) {
-        add_logins(&file, variable, is_root)?;
+    } else if starts && security_settings::requires_client_sasl(variable) {
+        write_jaas_file(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
     if !id_file.exists() {
@@ -216,7 +221,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
     }
     for (name, _) in
-        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread))
+        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unsupported))
     {
         eprintln!(
             "Ignoring unsupported variable {}: set zoo.cfg options in ZOO_CFG_EXTRA, and the \
@@ -270,12 +275,12 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
 }
 
 /// Recursively changes the owner to the server's user. Symlinks are not followed.
-fn give_away(directory: &Path) -> io::Result<()> {
+fn chown_recursive(directory: &Path) -> io::Result<()> {
     chown(directory, Some(USER), Some(USER))?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            give_away(&entry.path())?;
+            chown_recursive(&entry.path())?;
         } else if !entry.file_type()?.is_symlink() {
             chown(entry.path(), Some(USER), Some(USER))?;
         }
@@ -364,12 +369,12 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 
 /// Enables TLS for four-letter commands. Settings missing from `CLIENT_JVMFLAGS` are taken from the
 /// server, since one CA usually signs both server and client certificates.
-fn ask_with_own_certificates(outline: &Outline) -> Result<(), Failure> {
+fn use_server_certificate(outline: &Outline) -> Result<(), Failure> {
     let mut own = Properties::default();
     client_tls::stores(outline).iter().for_each(|definition| own.define(definition));
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
-    security::set_for_words(all)
+    security::set_without_sasl(all)
 }
 
 fn status(file: &Path) -> Result<u8, Failure> {
@@ -380,7 +385,7 @@ fn status(file: &Path) -> Result<u8, Failure> {
         return Ok(1);
     };
     if is_secure {
-        ask_with_own_certificates(&outline)?;
+        use_server_certificate(&outline)?;
     }
     let answer =
         four_letter::ask(&host, port, "srvr", Duration::from_millis(four_letter::TIMEOUT_MS))

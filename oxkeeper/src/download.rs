@@ -104,7 +104,7 @@ impl Client<'_> {
                 match self.save(&server, archive) {
                     Ok(entry) => return Ok(entry),
                     Err(AttemptError { reason, is_transient }) => {
-                        eprintln!("{server}: {}", oxkeeper_cli::harmless(&reason));
+                        eprintln!("{server}: {}", oxkeeper_cli::escape_controls(&reason));
                         servers.extend(is_transient.then_some(server));
                     }
                 }

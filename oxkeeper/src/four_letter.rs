@@ -99,7 +99,7 @@ pub fn java(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
         .filter_map(|flag| flag.strip_prefix("-D"))
         .for_each(|definition| properties.define(definition));
     properties.define(&format!("zookeeper.client.secure={secure}"));
-    security::set_for_words(properties)?;
+    security::set_without_sasl(properties)?;
     let number =
         port.parse::<u16>().map_err(|_| Failure::unexpected(format!("Invalid port: {port}")))?;
     let answer = ask(host, number, word, Duration::from_millis(TIMEOUT_MS))?;

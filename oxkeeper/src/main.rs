@@ -83,9 +83,9 @@ fn main() -> ExitCode {
     if let Some(code) = java::run(&arguments) {
         return code;
     }
-    if let Some(meant) = commands::meant(&arguments) {
+    if let Some(suggestion) = commands::suggestion(&arguments) {
         eprintln!(
-            "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {meant}`?",
+            "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {suggestion}`?",
             arguments[0]
         );
         return ExitCode::from(2);

@@ -59,11 +59,11 @@ pub fn check(
                 "{name} at {} is running but not serving: it is not part of a quorum",
                 seen.address
             )),
-            Ok(seen) if seen.mode == "standalone" => judge_standalone(report, &name, seen, is_own),
+            Ok(seen) if seen.mode == "standalone" => check_standalone(report, &name, seen, is_own),
             Ok(seen) => {
-                judge_version(report, &name, seen);
-                judge_members(report, &name, (*sid, seen), ensemble, is_running);
-                judge_options(report, &name, seen, config, ensemble);
+                check_version(report, &name, seen);
+                check_membership(report, &name, (*sid, seen), ensemble, is_running);
+                check_options(report, &name, seen, config, ensemble);
             }
             Err(_) if is_own && !is_running => report.good(&format!("{name} is not running")),
             Err(silence) => report.odd(&format!("{name}: {}", silence.reason)),
@@ -86,7 +86,7 @@ pub fn check(
         let unknown: Vec<Sid> =
             answers.keys().copied().filter(|sid| port(*sid).is_none()).collect();
         if unknown.is_empty() {
-            judge_stop(report, &answers, &leaders, ensemble);
+            check_safe_to_stop(report, &answers, &leaders, ensemble);
         } else {
             let remedy = remedy_for_ports(&names(&unknown), Security::of_process().has_tls());
             report.odd(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
@@ -138,7 +138,7 @@ fn client_port(members: &Config, sid: Sid, own: Option<(Sid, u16)>) -> Option<u1
     (sid == me || !shares_machine).then_some(port)
 }
 
-fn judge_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: bool) {
+fn check_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: bool) {
     let text = format!("{name} at {} runs standalone, outside the ensemble", seen.address);
     if is_own {
         // Restarting it with this configuration is the remedy.
@@ -148,7 +148,7 @@ fn judge_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: 
     }
 }
 
-fn judge_version(report: &mut Report, name: &str, seen: &ServerInfo) {
+fn check_version(report: &mut Report, name: &str, seen: &ServerInfo) {
     let Some(release) = Release::of_zookeeper(&seen.version) else { return };
     if release.is_too_old() {
         report.bad(
@@ -161,7 +161,7 @@ fn judge_version(report: &mut Report, name: &str, seen: &ServerInfo) {
 }
 
 /// Compares the members that another one has with those in this configuration.
-fn judge_members(
+fn check_membership(
     report: &mut Report,
     name: &str,
     (sid, seen): (Sid, &ServerInfo),
@@ -207,7 +207,7 @@ fn judge_members(
     }
 }
 
-fn judge_options(
+fn check_options(
     report: &mut Report,
     name: &str,
     seen: &ServerInfo,
@@ -259,7 +259,12 @@ fn mode_of(answers: &Answers, sid: Sid) -> &str {
 }
 
 /// Judges whether the ensemble can do without this running voter.
-fn judge_stop(report: &mut Report, answers: &Answers, leaders: &[Sid], ensemble: &EnsembleConfig) {
+fn check_safe_to_stop(
+    report: &mut Report,
+    answers: &Answers,
+    leaders: &[Sid],
+    ensemble: &EnsembleConfig,
+) {
     let quorum = ensemble.config.quorum();
     let serves = |sid: Sid| matches!(mode_of(answers, sid), "leader" | "follower");
     let others = quorum.voters().iter().filter(|sid| **sid != ensemble.my_id);

@@ -121,11 +121,11 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
             None
         }
     };
-    for notice in request.lost_definitions(SCRIPT_ENV_FILES) {
+    for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
         report.bad(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
     // The file exists if a package's service reads it.
-    for notice in request.lost_definitions(&[PACKAGE_ENV_FILE]) {
+    for notice in request.unapplied_definitions(&[PACKAGE_ENV_FILE]) {
         report.odd(&notice.message);
     }
     for name in ["logback.xml", "log4j.properties"] {
@@ -173,7 +173,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
         report.add(start::check_own_address(&loaded.config));
-        report.add(start::check_room(&loaded.config));
+        report.add(start::check_disk_space(&loaded.config));
         if let Some(id) = loaded.config.former_member() {
             report.odd(&format!("{}: {MEMBER_FILES_REMEDY}", member_files_text(id)));
         }
@@ -198,14 +198,16 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
 
 /// Asks the ensemble, or the standalone server that this one replaces.
 fn check_running_servers(report: &mut Report, config: &ServerConfig) {
-    let releases = match config.ensemble.as_ref().map(|it| security::as_reached(config, it)) {
-        Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
-        Some(Err(why)) => {
-            return report
-                .odd(&format!("cannot query the servers, which accept only TLS clients: {why}"));
-        }
-        None => members::standalone_release(config).into_iter().collect(),
-    };
+    let releases =
+        match config.ensemble.as_ref().map(|it| security::with_reachable_ports(config, it)) {
+            Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
+            Some(Err(why)) => {
+                return report.odd(&format!(
+                    "cannot query the servers, which accept only TLS clients: {why}"
+                ));
+            }
+            None => members::standalone_release(config).into_iter().collect(),
+        };
     if let Some(oldest) = releases.iter().min() {
         settings::check(report, config, oldest);
     }

@@ -47,7 +47,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
     if matches!(subcommand, "preflight" | "bench") {
         set(&properties)?
     } else {
-        set_for_words(properties)?
+        set_without_sasl(properties)?
     }
     Ok(rest)
 }
@@ -57,7 +57,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
 ///
 /// # Errors
 /// As [`take`].
-pub fn set_for_words(mut properties: Properties) -> Result<(), Failure> {
+pub fn set_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     properties.define("zookeeper.sasl.client=false");
     set(&properties)
 }
@@ -124,7 +124,7 @@ fn set(properties: &Properties) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The member's key store or trust store is unusable.
-pub fn as_reached(
+pub fn with_reachable_ports(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> Result<(ServerConfig, EnsembleConfig), String> {

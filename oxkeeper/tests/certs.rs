@@ -45,7 +45,7 @@ fn only_members_have_host_names() {
     assert!(!member.names_host("zk2") && !client.names_host("zk2"));
     assert_eq!(client.subject(), "CN=zk2");
     assert_eq!(member.not_after() - member.not_before(), 2 * 86_400 + 3600);
-    assert!(authority.is_authority() && !member.is_authority() && !client.is_authority());
+    assert!(authority.is_ca() && !member.is_ca() && !client.is_ca());
     for secret in ["ca.key", "member-zk1.example.org.pem", "client-zk2.pem"] {
         assert_eq!(mode(&path.join(secret)), 0o600, "{secret}");
     }

@@ -102,7 +102,7 @@ fn run(
         json: operator.log_json,
     });
     let lost = [args::SCRIPT_ENV_FILES, &[args::PACKAGE_ENV_FILE]]
-        .map(|files| request.lost_definitions(files));
+        .map(|files| request.unapplied_definitions(files));
     notices.iter().chain(lost.iter().flatten()).for_each(config::Notice::log);
     if let Some(name) = unknown_zone {
         log::warn!("Time zone {name} (user.timezone) not found on this machine; using UTC");

@@ -39,11 +39,11 @@ const DEFAULT_SECTION: &str = "Server";
 /// # Errors
 /// A JAAS file, a keytab or a rule that cannot be used.
 pub fn scheme_options(config: &ServerConfig, metrics: &Metrics) -> Result<SchemeOptions, Failure> {
-    scheme_options_with_book(config, metrics).map(|(options, _)| options)
+    scheme_options_with_registry(config, metrics).map(|(options, _)| options)
 }
 
 /// Like [`scheme_options`], but also returns the registry of authenticated SASL users.
-pub(crate) fn scheme_options_with_book(
+pub(crate) fn scheme_options_with_registry(
     config: &ServerConfig,
     metrics: &Metrics,
 ) -> Result<(SchemeOptions, Arc<SaslRegistry>), Failure> {

@@ -242,9 +242,9 @@ impl Drop for Tunnel {
 }
 
 /// Sends bytes, and reads until the server closes the connection or the time is over.
-pub fn answer_to(address: SocketAddr, bytes: &[u8], patience: Duration) -> Vec<u8> {
+pub fn answer_to(address: SocketAddr, bytes: &[u8], timeout: Duration) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("the port is open");
-    stream.set_read_timeout(Some(patience)).expect("a time limit");
+    stream.set_read_timeout(Some(timeout)).expect("a time limit");
     // The server may have closed the connection already.
     let _ = stream.write_all(bytes);
     let mut answer = Vec::new();

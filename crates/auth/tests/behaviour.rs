@@ -122,7 +122,7 @@ fn the_superuser_has_all_permissions() {
 }
 
 #[test]
-fn each_permission_must_be_granted() {
+fn any_requested_permission_suffices() {
     // In CVE-2025-58457, one of several requested permissions was enough.
     let schemes = with(|_| ());
     for granted in [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {

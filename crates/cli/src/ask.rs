@@ -155,7 +155,7 @@ pub fn why_no_session(server: &str) -> String {
         );
     }
     match health(server) {
-        Some(health) if !health.is_well => {
+        Some(health) if !health.is_healthy => {
             let remedy = health
                 .findings
                 .first()

@@ -69,31 +69,31 @@ impl Console {
 
     /// Prints bytes that need not be text.
     pub fn bytes(&self, bytes: &[u8]) {
-        self.with(|streams| ok_or_end(streams.out.write_all(&self.shown(bytes))));
+        self.with(|streams| ok_or_exit(streams.out.write_all(&self.shown(bytes))));
     }
 
     /// Prints a line.
     pub fn line(&self, text: &str) {
         self.with(|streams| {
-            ok_or_end(streams.out.write_all(&self.shown(text.as_bytes())));
-            ok_or_end(streams.out.write_all(b"\n"));
+            ok_or_exit(streams.out.write_all(&self.shown(text.as_bytes())));
+            ok_or_exit(streams.out.write_all(b"\n"));
         });
     }
 
     /// Prints a value as a line of JSON.
     pub fn value(&self, value: &Value) {
-        self.line(&text::harmless(&value.to_string()));
+        self.line(&text::escape_controls(&value.to_string()));
     }
 
     /// Prints a line on standard error.
     pub fn error(&self, text: &str) {
         let text = match (std::io::stderr().is_terminal(), self.is_json) {
             (true, _) => Cow::Owned(text::for_terminal(text)),
-            (false, true) => Cow::Owned(text::harmless(text)),
+            (false, true) => Cow::Owned(text::escape_controls(text)),
             (false, false) => Cow::Borrowed(text),
         };
         self.with(|streams| {
-            ok_or_end(streams.out.flush());
+            ok_or_exit(streams.out.flush());
             // Without standard error there is no way to report anything.
             let _ = writeln!(std::io::stderr(), "{text}");
         });
@@ -101,7 +101,7 @@ impl Console {
 
     /// Writes buffered output.
     pub fn flush(&self) {
-        self.with(|streams| ok_or_end(streams.out.flush()));
+        self.with(|streams| ok_or_exit(streams.out.flush()));
     }
 
     /// Sets or removes the line that the user is editing.
@@ -128,16 +128,16 @@ impl Console {
                 return;
             }
             let text = if self.is_json {
-                text::harmless(&format!("{}\n", event_value(&event)))
+                text::escape_controls(&format!("{}\n", event_value(&event)))
             } else {
                 format!("\nWATCHER::\n\n{}\n", text::event(&event))
             };
             let (before, after) =
                 streams.editing.as_ref().map_or_else(Default::default, Editing::around);
-            ok_or_end(streams.out.write_all(
+            ok_or_exit(streams.out.write_all(
                 &[before.as_bytes(), &self.shown(text.as_bytes()), after.as_bytes()].concat(),
             ));
-            ok_or_end(streams.out.flush());
+            ok_or_exit(streams.out.flush());
         });
     }
 }
@@ -178,7 +178,7 @@ pub fn event_value(event: &Event) -> Value {
 
 /// Exits if the output cannot be written. The exit code is 0 if its reader has finished (`oxkeeper
 /// cli ls -R / | head`), as with Java's client, and 1 for other errors such as a full disk.
-fn ok_or_end(written: std::io::Result<()>) {
+fn ok_or_exit(written: std::io::Result<()>) {
     match written {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),

@@ -79,7 +79,7 @@ impl Node {
         if self.next_sequence > 0 {
             object.insert("nextSequence".to_owned(), self.next_sequence.into());
         }
-        text::harmless(&Value::Object(object).to_string())
+        text::escape_controls(&Value::Object(object).to_string())
     }
 }
 

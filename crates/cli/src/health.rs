@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Whether nothing is wrong.
-    pub is_well: bool,
+    pub is_healthy: bool,
     /// Whether clients can read and write.
     pub serves_all: bool,
     /// All in one line.
@@ -51,7 +51,7 @@ impl Health {
         };
         Some(Self {
             ports: told.ports.iter().map(port).collect::<Vec<_>>().join("; "),
-            is_well: told.verdict == "well",
+            is_healthy: told.verdict == "well",
             serves_all: told.serving == "all",
             summary: text(&told.summary),
             findings: told.findings.iter().map(finding).collect(),
@@ -115,7 +115,7 @@ mod tests {
         )
         .expect("an answer");
         assert_eq!(
-            (health.is_well, health.serves_all, health.summary.as_str()),
+            (health.is_healthy, health.serves_all, health.summary.as_str()),
             (false, false, "reads only")
         );
         assert_eq!(

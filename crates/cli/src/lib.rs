@@ -26,7 +26,7 @@ mod text;
 mod tokens;
 mod top;
 
-pub use text::{for_terminal, harmless, permissions};
+pub use text::{escape_controls, for_terminal, permissions};
 
 use console::Console;
 use invocation::Invocation;

@@ -284,8 +284,8 @@ impl Shell {
                 let is_on = self.console.prints_watches.load(Ordering::Relaxed);
                 self.console.line(&format!("printwatches is {}", if is_on { "on" } else { "off" }));
             }
-            ("printwatches", Some(wish)) => {
-                self.console.prints_watches.store(wish == "on", Ordering::Relaxed)
+            ("printwatches", Some(requested)) => {
+                self.console.prints_watches.store(requested == "on", Ordering::Relaxed)
             }
             ("connect", _) => {
                 current(&self.session).close();

@@ -115,11 +115,11 @@ pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
 /// Writes control characters as `\u001b`, also for a file or pipe. Line ends and tabs stay, and
 /// JSON keeps its meaning.
 #[must_use]
-pub fn harmless(text: &str) -> String {
+pub fn escape_controls(text: &str) -> String {
     escaped(text, false)
 }
 
-/// Like [`harmless`], and also escapes Unicode line separators and bidirectional overrides.
+/// Like [`escape_controls`], and also escapes Unicode line separators and bidirectional overrides.
 #[must_use]
 pub fn for_terminal(text: &str) -> String {
     escaped(text, true)
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn only_line_ends_and_tabs_reach_a_terminal() {
         assert_eq!(
-            harmless("ü\t\x1b[2J\u{9b}\x7f\rx\r\n\n"),
+            escape_controls("ü\t\x1b[2J\u{9b}\x7f\rx\r\n\n"),
             "ü\t\\u001b[2J\\u009b\\u007f\\u000dx\r\n\n"
         );
     }
@@ -327,7 +327,7 @@ mod tests {
     #[test]
     fn separators_and_overrides_are_escaped_only_on_a_terminal() {
         let text = "\u{2028}\u{202e}\u{2066}\u{2069}\x7f";
-        assert_eq!(harmless(text), "\u{2028}\u{202e}\u{2066}\u{2069}\\u007f");
+        assert_eq!(escape_controls(text), "\u{2028}\u{202e}\u{2066}\u{2069}\\u007f");
         assert_eq!(for_terminal(text), r"\u2028\u202e\u2066\u2069\u007f");
     }
 

@@ -57,7 +57,7 @@ pub struct Request {
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
     /// Security settings found in other environment variables.
-    pub wishes: Vec<SecurityRequest>,
+    pub security_requests: Vec<SecurityRequest>,
     /// The content of the zoo.cfg in `source`, if a reload has read it already.
     pub content: Option<Vec<u8>>,
 }
@@ -65,8 +65,10 @@ pub struct Request {
 impl Request {
     /// Reads the definitions in the environment, without a source.
     fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut request =
-            Self { wishes: security_requests::of_environment(&variable), ..Self::default() };
+        let mut request = Self {
+            security_requests: security_requests::of_environment(&variable),
+            ..Self::default()
+        };
         // Every JVM reads these, so they may also hold properties for other programs.
         for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", OVERRIDING_VARIABLE] {
             let words = split_words(&variable(name).unwrap_or_default());
@@ -131,7 +133,7 @@ impl Request {
 
     /// Returns the security settings in the scripts' environment files that were not passed to the
     /// server.
-    pub(super) fn lost_wishes(&self) -> Vec<SecurityRequest> {
+    pub(super) fn unapplied_security_requests(&self) -> Vec<SecurityRequest> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
         for file in SCRIPT_ENV_FILES
@@ -159,7 +161,7 @@ impl Request {
     /// request lacks. The scripts read them; a server that is started without the scripts would run
     /// without, for instance, its larger jute.maxbuffer.
     #[must_use]
-    pub fn lost_definitions(&self, files: &[&str]) -> Vec<Notice> {
+    pub fn unapplied_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
         let lost = |name: &&str| {
@@ -487,9 +489,9 @@ mod tests {
         let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
         fs::write(directory.path().join("java.env"), script).unwrap();
         let mut request = Request::of_file(&directory.path().join("zoo.cfg"), |_| None);
-        assert_eq!(request.lost_definitions(SCRIPT_ENV_FILES).len(), 1);
+        assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES).len(), 1);
         request.define("-Dzookeeper.log.file=zookeeper.log");
-        assert_eq!(request.lost_definitions(SCRIPT_ENV_FILES), []);
+        assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES), []);
     }
 
     #[test]
@@ -608,7 +610,7 @@ mod tests {
             let request = Request::of_file(&directory.join("zoo.cfg"), |name| {
                 (name == "JVMFLAGS").then(|| flags.to_owned())
             });
-            request.lost_definitions(&["java.env"])
+            request.unapplied_definitions(&["java.env"])
         };
         let (all, one) = (lost(""), lost("-Djute.maxbuffer=8388608"));
         let none =
@@ -631,7 +633,10 @@ mod tests {
             "{one}"
         );
         assert!(!all.contains("hunter2"), "{all}");
-        assert_eq!((none, Request::default().lost_definitions(SCRIPT_ENV_FILES)), (vec![], vec![]));
+        assert_eq!(
+            (none, Request::default().unapplied_definitions(SCRIPT_ENV_FILES)),
+            (vec![], vec![])
+        );
     }
 
     #[test]
@@ -647,7 +652,7 @@ mod tests {
         .map(|bytes: Vec<u8>| {
             fs::write(directory.join("environment"), bytes).unwrap();
             request
-                .lost_definitions(&[PACKAGE_ENV_FILE])
+                .unapplied_definitions(&[PACKAGE_ENV_FILE])
                 .pop()
                 .map(|notice| notice.message)
                 .unwrap_or_default()

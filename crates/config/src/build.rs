@@ -71,9 +71,9 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
             initial_config = Some(Secret(loader.add_file(path, request.content.as_deref())?));
             config_file = Some(path.clone());
         }
-        Source::Positional(words) => loader.add_words(words)?,
+        Source::Positional(words) => loader.add_positional(words)?,
     }
-    loader.judge_protections();
+    loader.reject_ineffective_security();
     // Warnings about the text of the file often explain an error, and the log has not started yet.
     let odd: Vec<String> = loader
         .notices
@@ -89,7 +89,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
     match config {
         Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {
             None => {
-                config.security.dropped = loader.dropped_wishes(request, &config);
+                config.security.dropped = loader.unenforced_requests(request, &config);
                 Ok(config)
             }
             Some(message) => refuse(EXIT_UNEXPECTED_ERROR, vec![message]),
@@ -157,7 +157,7 @@ struct Loader {
     /// key.
     wanted_protections: Vec<(String, String)>,
     /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
-    wishes: Vec<SecurityRequest>,
+    security_requests: Vec<SecurityRequest>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,
     notices: Vec<Notice>,
@@ -173,7 +173,7 @@ impl Loader {
         initial_config: Option<Secret>,
     ) -> Option<ServerConfig> {
         self.read_values();
-        self.judge_statuses();
+        self.report_unsupported();
         if !self.is_written(rows::DATA_DIR) {
             self.miss("dataDir is not set", "add a line such as dataDir=/var/lib/zookeeper");
         }
@@ -238,7 +238,7 @@ impl Loader {
         config.security.is_secure_only = client_port.is_none() && secure_client_address.is_some();
         self.security(&mut config.security);
         self.operator(&mut config.operator);
-        self.compare_guards(&config);
+        self.warn_of_admin_bypass(&config);
         config.clients.client_port = client_port.unwrap_or(0);
         config.clients.client_port_address = client_port_address.map(|address| address.ip());
         config.clients.client_port_zone = match client_port_address {

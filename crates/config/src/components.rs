@@ -219,7 +219,7 @@ impl ServerConfig {
             min_notification_ms: options.election.min_notification_ms,
             max_notification_ms: options.election.max_notification_ms,
             finalize_wait_ms: options.election.finalize_wait_ms,
-            epoch_patience_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
+            epoch_timeout_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
             last_counter: u32::MAX - options.unused_counters,
             reconfig_enabled: self.reconfig_enabled,
             founder: ensemble.listed.as_ref().and_then(|listed| listed.voters().next()),

@@ -40,7 +40,7 @@ impl DynamicFiles {
         let (files_beside, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
         let copy_file = snap_dir.join(ConfigCopy::NAME);
         let mut files = Self { config_file, files_beside, copy_file, copy, is_copy_only: false };
-        if let Err(failure) = files.forget_unfinished() {
+        if let Err(failure) = files.remove_temporary_files() {
             warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
         if let Some(Err(failure)) = at_once.map(|step| files.carry_out(step)) {
@@ -50,7 +50,7 @@ impl DynamicFiles {
         if last_seen.is_none() {
             files.set_next_aside();
         }
-        if is_from_copy && files.copy.was_in_force(&in_force) {
+        if is_from_copy && files.copy.was_active(&in_force) {
             // A warning with the reason was logged when the configuration was read.
             let _ = files.activate_beside(&in_force);
         }
@@ -165,7 +165,7 @@ impl DynamicFiles {
         }
     }
 
-    fn forget_unfinished(&self) -> io::Result<()> {
+    fn remove_temporary_files(&self) -> io::Result<()> {
         let own = self.config_file.file_name().unwrap_or_default().as_encoded_bytes();
         for entry in fs::read_dir(directory_of(&self.config_file))? {
             let path = entry?.path();

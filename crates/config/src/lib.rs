@@ -365,7 +365,7 @@ pub struct SecurityOptions {
     /// client.portUnification: clientPort takes TLS, too.
     pub client_port_unification: bool,
     /// netty.server.outstandingHandshake.limit; `None`: our own.
-    pub most_handshakes: Option<u32>,
+    pub max_handshakes: Option<u32>,
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
     /// ssl.x509.clientCertId*; `None`: the subject of a certificate is its identity.

@@ -140,12 +140,16 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<S
     let of_images = of_images
         .filter(|name| VARIABLE_PREFIXES.iter().any(|beginning| name.starts_with(beginning)));
     let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
-    let mut wishes = Vec::new();
+    let mut security_requests = Vec::new();
     // Bitnami's image does not start with this unless clients log in.
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
     {
-        wishes.extend(SecurityRequest::of(rows::JAAS_FILE.name, "yes", "ALLOW_ANONYMOUS_LOGIN"));
+        security_requests.extend(SecurityRequest::of(
+            rows::JAAS_FILE.name,
+            "yes",
+            "ALLOW_ANONYMOUS_LOGIN",
+        ));
     }
     for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
@@ -157,19 +161,19 @@ pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<S
             .chain(["requireClientAuthScheme"])
             .find(|option| rest == Some(letters(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
-        wishes.extend(
+        security_requests.extend(
             alias.or(spelled).and_then(|option| SecurityRequest::of(option, &value, &name)),
         );
         for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
-            wishes.extend(
+            security_requests.extend(
                 setting
                     .and_then(|setting| setting.split_once('='))
                     .and_then(|(key, text)| SecurityRequest::of(key, text, &name)),
             );
         }
     }
-    wishes
+    security_requests
 }
 
 /// Returns the words in the files from which these flags make a JVM read further ones.

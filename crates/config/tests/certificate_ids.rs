@@ -26,7 +26,7 @@ fn the_type_alone_takes_the_only_uri() {
 fn a_request_without_effect_is_reported() {
     for options in [&["SanMatchRegex=^spiffe:"][..], &["Typ=SAN"]] {
         let security = load(options).unwrap().config.security;
-        let dropped: Vec<_> = security.dropped.iter().map(|wish| wish.option).collect();
+        let dropped: Vec<_> = security.dropped.iter().map(|requested| requested.option).collect();
         assert_eq!((security.x509_alternative, dropped), (None, vec!["ssl.x509.clientCertIdType"]));
     }
 }

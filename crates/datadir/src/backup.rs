@@ -223,7 +223,7 @@ impl Backup {
     /// Returns whether the source's snapshot directory or the last copied log is gone. A running
     /// server repairs that, so a failure of [`Backup::pass`] may be temporary.
     #[must_use]
-    pub fn is_source_damaged(&self) -> bool {
+    pub fn is_source_missing_files(&self) -> bool {
         let is_gone = |log: &Zxid| !self.source.logs().join(names::log_name(*log)).exists();
         !self.source.snapshots().exists() || self.logs.keys().next_back().is_some_and(is_gone)
     }
@@ -597,11 +597,11 @@ impl Backup {
         let wanted = found
             .into_iter()
             .rev()
-            .filter(|(_, name)| self.may_be_whole(&directory.join(name), name));
+            .filter(|(_, name)| self.may_be_complete(&directory.join(name), name));
         Ok(wanted.take(retain.unwrap_or(usize::MAX)).collect())
     }
 
-    fn may_be_whole(&self, path: &Path, name: &str) -> bool {
+    fn may_be_complete(&self, path: &Path, name: &str) -> bool {
         let Some(state) = state_of(path) else { return false };
         // Java writes a snapshot under its final name, so that it may still be incomplete.
         self.snapshots.get(name) == Some(&state)

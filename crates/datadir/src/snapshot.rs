@@ -38,7 +38,7 @@ pub(crate) fn load_on(
 ) -> Result<Snapshot, Failure> {
     let refused = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-            damaged(path, &system_text(&error))
+            corrupt(path, &system_text(&error))
         }
         _ => Failure::of_file(path, &error),
     };
@@ -52,14 +52,14 @@ pub(crate) fn load_on(
         read_sessions(SnapshotReader::open(disk, path).map_err(refused)?).map_err(refused)?;
     let mut reader = SnapshotReader::open(disk, path).map_err(refused)?;
     let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options)
-        .map_err(|error| damaged(path, &error.to_string()))?;
+        .map_err(|error| corrupt(path, &error.to_string()))?;
     let end = reader.finish().map_err(|error| system_text(&error));
     let name_zxid = path.file_name().and_then(|name| names::snapshot_zxid(&name.to_string_lossy()));
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
     Ok(Snapshot { tree, sessions, name_zxid, end })
 }
 
-fn damaged(path: &Path, reason: &str) -> Failure {
+fn corrupt(path: &Path, reason: &str) -> Failure {
     Failure {
         exit_code: EXIT_UNEXPECTED_ERROR,
         message: format!("{} is corrupt or not a snapshot: {reason}", path.display()),
@@ -111,7 +111,7 @@ pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> 
             latest = latest.max(long(&mut reader)?);
         }
     };
-    read().map(Zxid).map_err(|error| damaged(path, &system_text(&error)))
+    read().map(Zxid).map_err(|error| corrupt(path, &system_text(&error)))
 }
 
 fn int(reader: &mut SnapshotReader) -> io::Result<i32> {

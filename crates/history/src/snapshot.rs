@@ -241,14 +241,14 @@ impl Body<'_> {
     fn length(&mut self) -> Result<Option<usize>, Failure> {
         match i32::from_be_bytes(self.array()?) {
             -1 => Ok(None),
-            length => usize::try_from(length).map(Some).map_err(|_| damaged_length()),
+            length => usize::try_from(length).map(Some).map_err(|_| corrupt_length()),
         }
     }
 
     fn text<'b>(&mut self, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Failure> {
         match self.length()?.unwrap_or(0) {
             length @ ..=MAX_TEXT_BYTES => self.bytes(length, Some(&mut *buffer))?,
-            _ => return Err(damaged_length()),
+            _ => return Err(corrupt_length()),
         }
         Ok(buffer)
     }
@@ -271,6 +271,6 @@ impl Body<'_> {
     }
 }
 
-fn damaged_length() -> Failure {
+fn corrupt_length() -> Failure {
     io::Error::new(io::ErrorKind::InvalidData, "corrupt length field").into()
 }

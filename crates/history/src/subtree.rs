@@ -59,7 +59,7 @@ pub(crate) struct Subtree<'a> {
     pub nodes: BTreeMap<String, Node>,
     ephemerals: BTreeSet<(SessionId, String)>,
     bytes: usize,
-    most_bytes: usize,
+    max_bytes: usize,
 }
 
 /// The arguments of all kinds of create.
@@ -73,7 +73,7 @@ struct Creation<'a> {
 
 impl<'a> Subtree<'a> {
     /// Returns a subtree of which nothing is known.
-    pub fn new(scope: &'a Scope, keep: Keep, most_bytes: usize) -> Self {
+    pub fn new(scope: &'a Scope, keep: Keep, max_bytes: usize) -> Self {
         Self {
             scope,
             keep,
@@ -83,13 +83,13 @@ impl<'a> Subtree<'a> {
             nodes: BTreeMap::new(),
             ephemerals: BTreeSet::new(),
             bytes: 0,
-            most_bytes,
+            max_bytes,
         }
     }
 
     /// Returns a subtree like this one of which nothing is known.
     pub fn blank(&self) -> Self {
-        let blank = Self::new(self.scope, self.keep, self.most_bytes);
+        let blank = Self::new(self.scope, self.keep, self.max_bytes);
         Self { reports_values: self.reports_values, ..blank }
     }
 
@@ -103,7 +103,7 @@ impl<'a> Subtree<'a> {
 
     /// Checks that this many further bytes would fit into the budget.
     pub fn has_room(&self, bytes: usize) -> Result<(), Error> {
-        if self.bytes.saturating_add(bytes) > self.most_bytes {
+        if self.bytes.saturating_add(bytes) > self.max_bytes {
             Err(Error::TooLarge)
         } else {
             Ok(())

@@ -37,7 +37,7 @@ pub struct Certificate {
     issuer_key_id: Option<Vec<u8>>,
     usage: Usage,
     /// Whether `basicConstraints` has `CA:TRUE`.
-    has_authority_flag: bool,
+    has_ca_flag: bool,
 }
 
 /// The bytes are no X.509 certificate.
@@ -92,8 +92,8 @@ impl Certificate {
                 Some(Reader::new(value).inside(der::SEQUENCE).ok()?.expect(0x80).ok()?.to_vec())
             }),
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
-            has_authority_flag: extension(BASIC_CONSTRAINTS)
-                .is_some_and(|value| authority_flag(value) == Ok(true)),
+            has_ca_flag: extension(BASIC_CONSTRAINTS)
+                .is_some_and(|value| ca_flag(value) == Ok(true)),
         })
     }
 
@@ -135,11 +135,11 @@ impl Certificate {
 
     /// Whether it may issue certificates. Version 1 has no extensions to say so, and counts only as
     /// a self-signed root.
-    pub fn is_authority(&self) -> bool {
+    pub fn is_ca(&self) -> bool {
         if self.version < 3 {
             self.is_issued_by(self)
         } else {
-            self.has_authority_flag && self.usage.certificates
+            self.has_ca_flag && self.usage.certificates
         }
     }
 
@@ -189,7 +189,7 @@ impl fmt::Debug for Certificate {
 }
 
 /// Reads the first field of `basicConstraints`, a BOOLEAN that is left out if it is false.
-fn authority_flag(value: &[u8]) -> Result<bool, Malformed> {
+fn ca_flag(value: &[u8]) -> Result<bool, Malformed> {
     Ok(matches!(Reader::new(value).inside(der::SEQUENCE)?.optional(1)?, Some([1..=255])))
 }
 

@@ -266,7 +266,7 @@ fn plan_by_log(
     let cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
-    let plan = plan_from_log(job.peer_last, job.is_ours, std::iter::once(zxid).chain(next));
+    let plan = plan_from_log(job.peer_last, job.is_oxkeeper, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
 }
 

@@ -29,7 +29,7 @@ pub fn last_seen(me: Sid, known: &mut KnownConfigs, tree: &Tree, epoch: i64) {
 /// Returns whether the proposed configuration in the member's files is valid, and warns if not.
 fn file_counts(proposed: &Config, known: &KnownConfigs, tree: &Tree, epoch: i64) -> bool {
     // It is committed or superseded, wherever the history here ends.
-    if proposed.version <= known.in_force.version || known.copy.was_in_force(proposed) {
+    if proposed.version <= known.in_force.version || known.copy.was_active(proposed) {
         return true;
     }
     // `config-has-its-transaction`: the file lies beside zoo.cfg, and survives when the data
@@ -100,7 +100,7 @@ fn config_in(tree: &Tree) -> Option<Config> {
 /// Returns whether a configuration from a tree belongs to our ensemble
 /// (`config-finds-me-here`).
 fn is_same_ensemble(me: Sid, in_force: &Config, in_tree: &Config) -> bool {
-    match in_force.whereabouts(me, in_tree) {
+    match in_force.compare_address(me, in_tree) {
         AddressMatch::Here => true,
         AddressMatch::Elsewhere => false,
         // Either this server was removed, or the tree is a copy from another ensemble. Such a copy

@@ -49,7 +49,7 @@ fn job(peer_last: Zxid, last: Zxid) -> SyncJob {
         is_tree_committed: true,
         reader: None,
         peer_last,
-        is_ours: true,
+        is_oxkeeper: true,
         peer_mark: Mark::UNKNOWN,
         begins: None,
         must_snap: false,

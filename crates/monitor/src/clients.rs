@@ -32,7 +32,7 @@ pub struct Client {
     /// Its IP address and authenticated identities.
     pub identities: Identities,
     /// CPU time that its reactor has spent on it.
-    pub processor_ns: u64,
+    pub cpu_ns: u64,
     /// Bytes that it has sent to the server.
     pub bytes_in: u64,
     /// Bytes that it has taken from the server.
@@ -162,7 +162,7 @@ struct Row<'a> {
 
 impl Client {
     fn totals(&self) -> Totals {
-        [self.processor_ns, self.connection.received, self.bytes_in, self.bytes_out]
+        [self.cpu_ns, self.connection.received, self.bytes_in, self.bytes_out]
     }
 }
 
@@ -249,7 +249,7 @@ fn usage(Row { client, session, figures }: &Row<'_>, shows_identities: bool) -> 
         max_ms: session.max_latency_ms,
         queued: client.connection.queued,
         requests: client.connection.received,
-        cpu_us: client.processor_ns / 1000,
+        cpu_us: client.cpu_ns / 1000,
         bytes_in: client.bytes_in,
         bytes_out: client.bytes_out,
         unsent_bytes: client.unsent_bytes,
@@ -316,7 +316,7 @@ mod tests {
             },
             identities: vec![Identity::ip(address.ip()), Identity::new("digest", "alice:HASH")]
                 .into(),
-            processor_ns: 1_000_000_000,
+            cpu_ns: 1_000_000_000,
             bytes_in: 1000,
             bytes_out: 1000,
             unsent_bytes: 0,
@@ -335,14 +335,14 @@ mod tests {
     fn the_culprit_of_each_measure_is_listed_and_can_be_on_top() {
         let mut clients: Vec<Client> = (0..1000).map(client).collect();
         // It has used more than any other, but is idle now.
-        clients[1].processor_ns *= 50;
+        clients[1].cpu_ns *= 50;
         let mut rates = Rates::default();
         let first = ask(&mut rates, 100_000, &clients, Selection::default());
         assert_eq!(first["clients"][0]["cpu_percent"], 50.0);
         assert_eq!(first["clients"].as_array().map(Vec::len), Some(DEFAULT_LIMIT));
         assert_eq!(first["connection_count"], 1000);
         assert_eq!(first["addresses"][0], json!({"host": "10.0.0.2", "connections": 989}));
-        clients[0x100].processor_ns += 1_500_000_000;
+        clients[0x100].cpu_ns += 1_500_000_000;
         clients[0x101].connection.received += 10;
         clients[0x102].bytes_in += 10;
         clients[0x103].bytes_out += 10;

@@ -153,7 +153,7 @@ impl Log for ServerLog {
 /// A file that is renamed to `<name>.1` when it is large. Older ones become `.2` and so on.
 pub struct RollingFile {
     path: PathBuf,
-    most_bytes: u64,
+    max_bytes: u64,
     kept: u32,
     file: Option<File>,
     bytes: u64,
@@ -164,23 +164,23 @@ impl RollingFile {
     ///
     /// # Errors
     /// Those of the system.
-    pub fn open(path: &Path, most_bytes: u64, kept: u32) -> io::Result<Self> {
+    pub fn open(path: &Path, max_bytes: u64, kept: u32) -> io::Result<Self> {
         if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty())
         {
             fs::create_dir_all(directory)?;
         }
         let file = File::options().create(true).append(true).open(path)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path: path.to_owned(), most_bytes, kept, file: Some(file), bytes })
+        Ok(Self { path: path.to_owned(), max_bytes, kept, file: Some(file), bytes })
     }
 
     /// Writes a line. A line that cannot be written is lost.
     pub fn write(&mut self, line: &[u8]) {
-        if self.bytes > 0 && self.bytes + line.len() as u64 > self.most_bytes {
+        if self.bytes > 0 && self.bytes + line.len() as u64 > self.max_bytes {
             self.roll();
         }
         if self.file.is_none()
-            && let Ok(again) = Self::open(&self.path, self.most_bytes, self.kept)
+            && let Ok(again) = Self::open(&self.path, self.max_bytes, self.kept)
         {
             *self = again;
         }
@@ -206,7 +206,7 @@ impl RollingFile {
         };
         if aside.is_err() {
             // If renaming failed, the file may grow to twice its size.
-            self.most_bytes = self.most_bytes.saturating_mul(2);
+            self.max_bytes = self.max_bytes.saturating_mul(2);
         }
     }
 }

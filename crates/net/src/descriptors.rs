@@ -70,7 +70,7 @@ impl DescriptorSupply {
 
     /// Returns how many descriptors its port may spend now on connections that it could close for
     /// a new one: `wanted`, unless the limit is low or the reserve has been reached.
-    pub fn most_strangers(self, wanted: usize) -> usize {
+    pub fn max_unidentified(self, wanted: usize) -> usize {
         if self.is_exhausted() {
             return 1;
         }
@@ -146,8 +146,8 @@ mod tests {
                 |supply: DescriptorSupply| !supply.is_exhausted(),
             ];
             assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
-            assert_eq!([own, bounds[0]].map(|number| at(number).most_strangers(64)), strangers);
-            assert_eq!(at(bounds[2]).most_strangers(64), 1);
+            assert_eq!([own, bounds[0]].map(|number| at(number).max_unidentified(64)), strangers);
+            assert_eq!(at(bounds[2]).max_unidentified(64), 1);
         }
     }
 

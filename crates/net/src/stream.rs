@@ -127,16 +127,16 @@ impl Stream {
 
     /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
     /// would try for a quarter of an hour.
-    pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        limit_unacknowledged(&self.socket.0, patience)
+    pub fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
+        limit_unacknowledged(&self.socket.0, timeout)
     }
 
     /// Makes the connection resume within a second after an outage, where the system supports that.
-    /// TCP's backoff can otherwise double the outage. Call it before [`Self::set_patience`].
+    /// TCP's backoff can otherwise double the outage. Call it before [`Self::set_user_timeout`].
     pub fn limit_backoff(&self) -> io::Result<()> {
         match limit_backoff(&self.socket.0) {
             // Faster retries must not break the connection sooner than the system's default does.
-            Ok(()) => self.set_patience(Duration::from_secs(15 * 60)),
+            Ok(()) => self.set_user_timeout(Duration::from_secs(15 * 60)),
             Err(_) => Ok(()),
         }
     }

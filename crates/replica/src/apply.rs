@@ -314,7 +314,7 @@ fn apply_txn(
         )
     });
     fronts.answer = answer.map(|(_, answer)| answer);
-    let mismatch = tree.carry_out(payload, (&header, parts), plan, fronts);
+    let mismatch = tree.apply_planned(payload, (&header, parts), plan, fronts);
     if let Some(mismatch) = mismatch {
         effects.digest_mismatches.push(mismatch);
     }

@@ -58,7 +58,7 @@ pub struct Offer {
     /// The flags.
     pub features: Features,
     /// Why some flags are missing.
-    pub hindrance: Option<Restriction>,
+    pub restriction: Option<Restriction>,
 }
 
 /// Why flags are not offered.
@@ -89,19 +89,19 @@ impl Dialect {
     /// Returns the flags that a client gets now. During an election those of the last leader stay
     /// on offer.
     pub fn offer(&self, tree: &Tree) -> Offer {
-        let (features, hindrance) = if !self.is_enabled {
+        let (features, restriction) = if !self.is_enabled {
             (Features::NONE, Some(Restriction::Disabled))
         } else if has_real_flags(tree) {
             (Features::NONE, Some(Restriction::RealNode))
         } else {
             let features = self.under_leader();
-            let hindrance = match self.of_leader() {
+            let restriction = match self.of_leader() {
                 None => Some(Restriction::NoLeader),
                 Some(_) => (features != Features::ALL).then_some(Restriction::Leader),
             };
-            (features, hindrance)
+            (features, restriction)
         };
-        Offer { features, hindrance }
+        Offer { features, restriction }
     }
 
     /// Returns the flags that are available under the current leader.

@@ -195,7 +195,7 @@ pub struct Overlay {
     zxid: Zxid,
     /// Number of its first change.
     begin: u64,
-    /// The cached lookups and digests of its operations, for [`Tree::carry_out`].
+    /// The cached lookups and digests of its operations, for [`Tree::apply_planned`].
     pub known: Vec<Known>,
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,

@@ -13,7 +13,7 @@
 mod format;
 mod state;
 
-pub use format::{FormatError, VERSION, understands};
+pub use format::{FormatError, VERSION, supports_version};
 pub use state::{Connection, ParkedRead, Paths, Serving, State, TrackedSession};
 
 use crate::apply::{Commit, Outcome, apply};
@@ -98,16 +98,16 @@ pub fn export_connections(
     fronts.iter().try_for_each(|front| front.check_stopped(now, &state))?;
     for front in fronts {
         for (id, mut connection) in front.export() {
-            let is_home = connection.session == SessionId::NONE
-                || core.describe(tree, &state, id, &mut connection);
-            if is_home && attach(id, &mut connection) {
+            let is_exportable = connection.session == SessionId::NONE
+                || core.export_connection(tree, &state, id, &mut connection);
+            if is_exportable && attach(id, &mut connection) {
                 state.connections.push(connection);
                 ids.push(id);
             }
         }
     }
-    let bars: BTreeMap<_, _> = fronts.iter().flat_map(|front| front.bars()).collect();
-    state.bars = bars.into_iter().collect();
+    let bans: BTreeMap<_, _> = fronts.iter().flat_map(|front| front.bans()).collect();
+    state.bans = bans.into_iter().collect();
     Ok((state, ids))
 }
 
@@ -136,7 +136,7 @@ pub fn adopt(
     tail: Option<Tail>,
 ) -> Vec<Option<ConnId>> {
     let service = core.take_over(now, tree, state, tail);
-    fronts.iter_mut().for_each(|front| front.take_over(now, service, &state.bars));
+    fronts.iter_mut().for_each(|front| front.take_over(now, service, &state.bans));
     let place = |(index, connection): (usize, &Connection)| {
         let has_session = connection.session != SessionId::NONE;
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {

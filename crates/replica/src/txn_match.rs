@@ -8,7 +8,7 @@ use oxkeeper_proto::{ControlKind, InternalKind, OpCode, OpKind, Reader, WriteKin
 
 /// Returns whether a request can have become this transaction, by kind, path and data. Any request
 /// can have become an error.
-pub(crate) fn fits(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
+pub(crate) fn matches_txn(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
     let Ok(LoggedTxn { txn, .. }) = LoggedTxn::read(payload) else { return false };
     if matches!(txn, Txn::Error(_)) {
         return true;

@@ -68,10 +68,10 @@ impl Leader {
             sid: Some(Sid(1).0),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: false,
+            is_oxkeeper: false,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         leader.receive(Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
         leader.receive(Packet::with_data(

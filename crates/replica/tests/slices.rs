@@ -295,7 +295,7 @@ fn ephemerals_are_limited_only_where_their_close_lists_them() {
         let mut server = Server::new(lists);
         let client = server.client();
         assert_eq!(fill(&mut server, client, 0..10 * fitting), expected);
-        assert_eq!(server.core.crowded_sessions().count(), usize::from(lists));
+        assert_eq!(server.core.sessions_near_ephemeral_limit().count(), usize::from(lists));
 
         // The next start has the list, and counts what the session has.
         let mut server = Server::over(server.tree, true);

@@ -55,7 +55,7 @@ impl Store {
     pub fn adopt_restored(&mut self, last: Zxid) -> io::Result<()> {
         // The record comes first. After a crash in the other order it would name a last committed
         // transaction that the restored history lacks, and the start would report a gap.
-        self.epochs().begin_anew()?;
+        self.epochs().reset()?;
         self.adopt(last, GIVEN_UP)
     }
 

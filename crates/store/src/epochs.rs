@@ -456,7 +456,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn begin_anew(&self) -> io::Result<()> {
+    pub fn reset(&self) -> io::Result<()> {
         let _changing = self.lock();
         self.write_record(&Record {
             is_new: true,
@@ -540,13 +540,13 @@ impl EpochFiles {
         let bytes = match self.disk.read(&self.directory.join(name)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(self.damaged(format!("Cannot read {name}: {error}"))),
+            Err(error) => return Err(self.corrupt(format!("Cannot read {name}: {error}"))),
         };
         match parse_epoch(&bytes) {
             Some(epoch) => Ok(Some(epoch)),
             // The file was half written at a power cut, and announces nothing.
             None if name == CURRENT_TEMPORARY => Ok(None),
-            None => Err(self.damaged(format!("Invalid epoch in {name}"))),
+            None => Err(self.corrupt(format!("Invalid epoch in {name}"))),
         }
     }
 
@@ -601,7 +601,7 @@ impl EpochFiles {
         }
     }
 
-    fn damaged(&self, reason: String) -> Corrupt {
+    fn corrupt(&self, reason: String) -> Corrupt {
         Corrupt {
             reason: format!("{reason} (in {}).", self.directory.display()),
             remedy:
@@ -620,7 +620,7 @@ impl EpochFiles {
 /// When the disk fails.
 pub fn begin_as_new_member(disk: &DiskRef, version_directory: &Path) -> io::Result<()> {
     disk.create_directories(version_directory)?;
-    EpochFiles::new(disk, version_directory, None).begin_anew()
+    EpochFiles::new(disk, version_directory, None).reset()
 }
 
 /// Reads the number in an epoch file: decimal digits, perhaps with a line end.

@@ -66,19 +66,19 @@ impl fmt::Display for OpenError {
         match self {
             Self::Directory(reason) | Self::Misplaced(reason) => f.write_str(reason),
             Self::InUse(path) => write!(f, "{} is in use by another server", path.display()),
-            Self::Corrupt(damaged) => damaged.fmt(f),
+            Self::Corrupt(corrupt) => corrupt.fmt(f),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }
     }
 }
 
 impl From<Corrupt> for OpenError {
-    fn from(damaged: Corrupt) -> Self {
-        Self::Corrupt(damaged)
+    fn from(corrupt: Corrupt) -> Self {
+        Self::Corrupt(corrupt)
     }
 }
 
-fn damaged(reason: impl Into<String>, remedy: &str) -> Corrupt {
+fn corrupt(reason: impl Into<String>, remedy: &str) -> Corrupt {
     Corrupt { reason: reason.into(), remedy: remedy.to_owned() }
 }
 
@@ -233,7 +233,7 @@ fn check_without_snapshot(
 ) -> Result<(), Corrupt> {
     let is_trusted = options.trust_empty_snapshot && failed.iter().all(|zxid| *zxid == Zxid::ZERO);
     if !failed.is_empty() && !is_trusted {
-        return Err(damaged(
+        return Err(corrupt(
             format!(
                 "Not able to find valid snapshots in {}: {}.",
                 place.snapshots.display(),
@@ -248,7 +248,7 @@ fn check_without_snapshot(
         let remedy = "If this directory comes from ZooKeeper 3.4 or older, which wrote no initial \
                       snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; otherwise \
                       restore a snapshot from a backup.";
-        return Err(damaged(
+        return Err(corrupt(
             "No snapshot found, but there are log entries. Something is broken!",
             remedy,
         ));
@@ -316,7 +316,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
              end at zxid {}.",
             history.last
         );
-        return Err(damaged(
+        return Err(corrupt(
             reason,
             "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
         )
@@ -349,8 +349,8 @@ pub fn recover(
     let place = Place { disk: &disk, snapshots: directory, logs: directory };
     let recovered =
         recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
-            OpenError::Corrupt(damaged) => damaged,
-            other => damaged(other.to_string(), ""),
+            OpenError::Corrupt(corrupt) => corrupt,
+            other => corrupt(other.to_string(), ""),
         })?;
     match recovered.history.unfinished {
         Some(zxid) => {

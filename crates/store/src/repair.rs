@@ -70,7 +70,7 @@ fn rewrite_log(
     // The torn tail is saved for the operator first, since no start after a crash would find it
     // again once the log is replaced. The server does not need it, so a failure is ignored.
     if tail.data_end > tail.end {
-        let _ = write_anew(disk, logs, names::TORN, |to| copy(file, tail.end..tail.data_end, to));
+        let _ = rewrite(disk, logs, names::TORN, |to| copy(file, tail.end..tail.data_end, to));
     }
 
     // The copy is made durable under a temporary name, and then renamed over the log. A crash
@@ -80,7 +80,7 @@ fn rewrite_log(
     {
         return Ok(());
     }
-    match write_anew(disk, logs, name, |to| copy_known_records(file, tail, to)) {
+    match rewrite(disk, logs, name, |to| copy_known_records(file, tail, to)) {
         Err(error) if is_no_space(&error) => {}
         outcome => return outcome,
     }
@@ -95,7 +95,7 @@ fn rewrite_log(
     to.sync_data()
 }
 
-fn write_anew(
+fn rewrite(
     disk: &DiskRef,
     directory: &Path,
     name: &str,

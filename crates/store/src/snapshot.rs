@@ -120,7 +120,7 @@ impl From<FramingError> for io::Error {
     }
 }
 
-fn damaged(reason: impl Into<String>) -> io::Error {
+fn corrupt(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 

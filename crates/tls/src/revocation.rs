@@ -98,7 +98,7 @@ impl Revocations {
         let bytes = std::fs::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
         let mut lists = Vec::new();
         for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_LIST))? {
-            if content.has_unknown_meaning() {
+            if content.has_unsupported_critical_extension() {
                 return Err(unusable(UNSUPPORTED_CRITICAL_EXTENSION));
             }
             let list = List { content, signer: OnceLock::new() };
@@ -131,7 +131,7 @@ impl Revocations {
         }
         // An intermediate authority may be in the trust store beside the root that has revoked it.
         match path.last() {
-            Some(anchor) if self.name(anchor) => Err(CertificateError::Revoked.into()),
+            Some(anchor) if self.is_revoked(anchor) => Err(CertificateError::Revoked.into()),
             _ => Ok(()),
         }
     }
@@ -139,7 +139,7 @@ impl Revocations {
     /// Whether a list names a certificate of the trust store. The certificate's issuer may be
     /// unknown, so the list is believed without its signature. A root cannot be revoked, and its
     /// serial number may be that of a certificate which it has issued.
-    pub fn name(&self, trusted: &Decoded) -> bool {
+    pub fn is_revoked(&self, trusted: &Decoded) -> bool {
         !trusted.fields.is_issued_by(&trusted.fields)
             && Status::of(&trusted.x509, self.lists.iter()) == Status::Revoked
     }

@@ -136,7 +136,7 @@ impl Trust {
         let leaf = Decoded::of_peer(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
             // Java looks neither at the dates nor at the purposes of such a certificate.
-            if self.revocations.as_ref().is_some_and(|lists| lists.name(&entry.certificate)) {
+            if self.revocations.as_ref().is_some_and(|lists| lists.is_revoked(&entry.certificate)) {
                 return Err(CertificateError::Revoked.into());
             }
             entry.is_used.store(true, Ordering::Relaxed);
@@ -240,7 +240,7 @@ impl<'a> Search<'a> {
     }
 
     fn validate(&self, path: &[&Decoded]) -> Result<(), Error> {
-        if path[1..].iter().any(|issuer| !issuer.x509.is_authority()) {
+        if path[1..].iter().any(|issuer| !issuer.x509.is_ca()) {
             return Err(Refusal::IssuerNotCa.into());
         }
         if let Some(Decoded { fields, .. }) = path.iter().find(|one| !one.has_supported_key()) {

@@ -58,8 +58,8 @@ pub trait ChangeSink {
         false
     }
 
-    /// Handles a part of a transaction that [`Tree::carry_out`] has applied. `stat` is that of a
-    /// node which was created or set.
+    /// Handles a part of a transaction that [`Tree::apply_planned`] has applied. `stat` is that of
+    /// a node which was created or set.
     fn part_applied(&mut self, _part: &Outline<'_>, _stat: Option<&Stat>) {}
 }
 

@@ -1,7 +1,7 @@
 //! The leader's fast path for applying a transaction, which reuses the work of preparing it.
 //!
 //! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to
-//! the tree, so that [`Tree::carry_out`] does neither again. Learners, replay and one of
+//! the tree, so that [`Tree::apply_planned`] does neither again. Learners, replay and one of
 //! [`FULL_ONE_OF`] transactions take [`Tree::apply`], which repeats the lookups and computes the
 //! digest from the tree.
 
@@ -160,7 +160,7 @@ impl Tree {
     /// # Panics
     /// The tree is not the one of the plan.
     #[inline(always)]
-    pub fn carry_out(
+    pub fn apply_planned(
         &mut self,
         payload: &[u8],
         (header, parts): (&TxnHeader, Outlines<'_>),

@@ -66,7 +66,7 @@ impl Certificate {
 
     /// Whether it may issue certificates: it has `CA:TRUE` and does not lack `keyCertSign`, or it
     /// is a self-signed root of version 1.
-    pub fn is_authority(&self) -> bool {
+    pub fn is_ca(&self) -> bool {
         // SAFETY: the certificate is valid.
         unsafe { lc::X509_check_ca(self.as_ptr()) == 1 }
     }

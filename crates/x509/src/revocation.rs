@@ -45,7 +45,7 @@ impl RevocationList {
 
     /// Whether a critical extension changes what its entries mean, as in a delta list. The
     /// issuing distribution point is known: see [`Self::coverage`].
-    pub fn has_unknown_meaning(&self) -> bool {
+    pub fn has_unsupported_critical_extension(&self) -> bool {
         let list = self.0.as_ptr();
         // SAFETY: each index is that of an extension of the list.
         unsafe {

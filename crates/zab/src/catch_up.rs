@@ -35,7 +35,7 @@ pub struct SyncJob {
     /// The last transaction of the learner.
     pub peer_last: Zxid,
     /// Whether the learner is an Oxkeeper server, see [`plan_from_log`](crate::plan_from_log).
-    pub is_ours: bool,
+    pub is_oxkeeper: bool,
     /// The hash of its last transaction. If the leader's differs at that zxid, a snapshot is
     /// required (`one-history`).
     pub peer_mark: Mark,
@@ -125,7 +125,7 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
     if shared.options.force_snapshot_sync || is_other_history {
         return Some(SyncPlan::Snap);
     }
-    plan_from_memory(&shared.history, through, learner.last, learner.is_ours)
+    plan_from_memory(&shared.history, through, learner.last, learner.is_oxkeeper)
 }
 
 /// Replaces a plan by a snapshot if a learner on an older ZooKeeper could not read it.
@@ -161,10 +161,14 @@ pub(crate) fn fit_to_version(
 /// `common-prefix-decides`: plans the catch-up of a learner by the transactions of the log,
 /// oldest first, which are read only as far as needed.
 ///
-/// `is_ours`: the learner truncates its snapshots, too. A ZooKeeper server may start from a
+/// `is_oxkeeper`: the learner truncates its snapshots, too. A ZooKeeper server may start from a
 /// snapshot that holds what was truncated (ZOOKEEPER-4837), so it gets TRUNC only where Java's own
 /// leader sends it: not once a later epoch has begun.
-pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zxid>) -> SyncPlan {
+pub fn plan_from_log(
+    last: Zxid,
+    is_oxkeeper: bool,
+    log: impl IntoIterator<Item = Zxid>,
+) -> SyncPlan {
     if !is_transaction(last) {
         return SyncPlan::Snap;
     }
@@ -174,7 +178,7 @@ pub fn plan_from_log(last: Zxid, is_ours: bool, log: impl IntoIterator<Item = Zx
             return SyncPlan::Diff { after: zxid };
         }
         if zxid > last {
-            if zxid.epoch() > last.epoch() && !is_ours {
+            if zxid.epoch() > last.epoch() && !is_oxkeeper {
                 return SyncPlan::Snap;
             }
             break;
@@ -201,7 +205,7 @@ fn plan_from_memory(
     history: &History,
     through: Zxid,
     last: Zxid,
-    is_ours: bool,
+    is_oxkeeper: bool,
 ) -> Option<SyncPlan> {
     if last == through {
         return Some(SyncPlan::Diff { after: last });
@@ -228,7 +232,7 @@ fn plan_from_memory(
     }
     let zxids =
         std::iter::once(history.base()).chain(history.known(through).map(|(zxid, _)| *zxid));
-    Some(plan_from_log(last, is_ours, zxids))
+    Some(plan_from_log(last, is_oxkeeper, zxids))
 }
 
 /// Returns whether a zxid identifies a history. Counter 0 stands for an epoch, and zxid 0 for an
@@ -248,7 +252,7 @@ fn last_mark(learner: &Learner) -> Mark {
 /// Sends a learner the history up to `through`, or asks for a [`SyncJob`] that does.
 pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPlan>, through: Zxid) {
     let Shared { history, outputs, counts, options, .. } = shared;
-    let Learner { link, sid, last, is_ours, .. } = *learner;
+    let Learner { link, sid, last, is_oxkeeper, .. } = *learner;
     let reads_marks = learner.past.is_some();
     let (kind, zxid, after) = match plan {
         Some(SyncPlan::Diff { after }) => (PacketKind::DIFF, through, after),
@@ -260,7 +264,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
             );
             let job = SyncJob {
                 peer_last: last,
-                is_ours,
+                is_oxkeeper,
                 peer_mark: last_mark(learner),
                 begins: reads_marks.then(|| encode_milestones(history.begins().list())),
                 must_snap: plan.is_some(),

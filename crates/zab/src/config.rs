@@ -57,7 +57,7 @@ pub enum MemberRole {
     Observer,
 }
 
-/// Whether another configuration has a server at the same address, see [`Config::whereabouts`].
+/// Whether another configuration has a server at the same address, see [`Config::compare_address`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressMatch {
     /// At the same address.
@@ -293,7 +293,7 @@ impl Config {
 
     /// Compares the address of a server in another configuration. Where one of them has a wildcard,
     /// any other member at a common address shows that both belong to one ensemble.
-    pub fn whereabouts(&self, sid: Sid, other: &Config) -> AddressMatch {
+    pub fn compare_address(&self, sid: Sid, other: &Config) -> AddressMatch {
         if !other.members.contains_key(&sid) {
             return AddressMatch::Absent;
         }
@@ -661,7 +661,7 @@ mod tests {
             (&behind_wildcard, "server.1=a:1:2\nserver.2=prod-b:1:2", AddressMatch::Elsewhere),
             (&behind_wildcard, "server.1=a:1:3\nserver.2=b:1:2", AddressMatch::Elsewhere),
         ] {
-            assert_eq!(from.whereabouts(Sid(1), &parse(other)), expected, "{other}");
+            assert_eq!(from.compare_address(Sid(1), &parse(other)), expected, "{other}");
         }
     }
 

@@ -172,7 +172,7 @@ impl ConfigCopy {
 
     /// Returns whether the configuration was active, and its transaction therefore committed, even
     /// if the history here ends before it.
-    pub fn was_in_force(&self, config: &Config) -> bool {
+    pub fn was_active(&self, config: &Config) -> bool {
         self.in_force.version == config.version
     }
 

@@ -419,7 +419,7 @@ impl Election {
     /// if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
-        let is_taken = match self.config.whereabouts(self.me, &config) {
+        let is_taken = match self.config.compare_address(self.me, &config) {
             AddressMatch::Here => true,
             // This server has left the ensemble, or is about to join it. With
             // `oxkeeper.autoReconfig` it must not vote by its list meanwhile: the voters may need

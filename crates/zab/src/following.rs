@@ -79,7 +79,7 @@ pub(crate) struct Following {
     /// had that difference.
     suspect: Option<(Zxid, u64, u32)>,
     /// The upstream is an Oxkeeper server.
-    is_upstream_ours: bool,
+    is_upstream_oxkeeper: bool,
     /// The upstream has been part of an ensemble before.
     was_upstream_member: bool,
     /// The upstream is an established leader, which needs no promise.
@@ -134,7 +134,7 @@ impl Following {
             terms: LeaderFlags::default(),
             new_config: None,
             suspect: None,
-            is_upstream_ours: false,
+            is_upstream_oxkeeper: false,
             was_upstream_member: false,
             is_upstream_established: false,
             is_continued: false,
@@ -169,13 +169,13 @@ impl Following {
     }
 
     /// Whether the upstream is an observer master.
-    pub fn is_fed(&self) -> bool {
+    pub fn uses_observer_master(&self) -> bool {
         self.upstream.port == LearnerPort::Observers
     }
 
     /// Whether the upstream is an Oxkeeper server of this release at least.
-    pub fn is_upstream_ours(&self) -> bool {
-        self.is_upstream_ours
+    pub fn is_upstream_oxkeeper(&self) -> bool {
+        self.is_upstream_oxkeeper
     }
 
     /// Whether the upstream has answered, and the learner is on its way to serving.
@@ -370,7 +370,7 @@ impl Following {
         }
         self.recheck_promise(now_ms, shared)?;
         if self.needs_ticks() {
-            self.keep_lease(now_ms, shared);
+            self.renew_lease(now_ms, shared);
         }
         let is_leased = self.is_leased();
         self.feed(|feeding| feeding.tick(now_ms, shared, is_leased));

@@ -83,8 +83,8 @@ pub(crate) struct Leading {
 
 impl Leading {
     /// Begins the role of a server that was elected. It ends unless a quorum has connected within
-    /// `patience_ms`.
-    pub fn begin(now_ms: u64, shared: &mut Shared, patience_ms: u64) -> Self {
+    /// `epoch_timeout_ms`.
+    pub fn begin(now_ms: u64, shared: &mut Shared, epoch_timeout_ms: u64) -> Self {
         shared.keeper_features = shared.options.keeper_features;
         shared
             .outputs
@@ -93,7 +93,7 @@ impl Leading {
             phase: Phase::Discovery,
             is_standalone: false,
             epoch: 0,
-            deadline_ms: now_ms + patience_ms,
+            deadline_ms: now_ms + epoch_timeout_ms,
             ping_ms: now_ms + shared.options.tick_ms / 2,
             elected_ms: now_ms,
             ..Self::standalone(shared)
@@ -135,8 +135,8 @@ impl Leading {
 
     /// Returns whether the leader has waited longer than this for a quorum to connect, and still
     /// does.
-    pub fn has_waited_longer(&self, now_ms: u64, patience_ms: u64) -> bool {
-        self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > patience_ms
+    pub fn has_waited_longer(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
+        self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > epoch_timeout_ms
     }
 
     /// Returns whether a quorum has connected.
@@ -353,7 +353,9 @@ impl Leading {
                 self.pinged(now_ms, shared, at, &packet)
             }
             (Stage::Serving, PacketKind::PROBE) => self.take_probe(shared, at, &packet),
-            (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
+            (Stage::Serving, PacketKind::BEAT) => {
+                self.handle_lease_message(now_ms, shared, at, &packet)
+            }
             (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
                 self.request(shared, at, packet)
             }

@@ -51,15 +51,15 @@ pub(crate) struct Learner {
     pub sid: Sid,
     pub is_observer: bool,
     /// An Oxkeeper server, which understands more than Java's.
-    pub is_ours: bool,
+    pub is_oxkeeper: bool,
     /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
     pub is_3_4: bool,
     /// What it has said about its history; ZooKeeper servers say nothing.
     pub past: Option<HistorySummary>,
     /// It holds a lease if the leader grants one.
-    pub takes_leases: bool,
-    /// See [`LearnerInfo::takes_probes`].
-    pub takes_probes: bool,
+    pub supports_leases: bool,
+    /// See [`LearnerInfo::supports_probes`].
+    pub supports_probes: bool,
     /// The last transaction that it had before its catch-up.
     pub last: Zxid,
     /// See [`crate::SyncJob::wants_diff`].
@@ -95,11 +95,11 @@ impl Learner {
             stage: Stage::Connected,
             sid: Sid(0),
             is_observer: false,
-            is_ours: false,
+            is_oxkeeper: false,
             is_3_4: false,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
             last: Zxid::ZERO,
             wants_diff: false,
             source: Source::Memory,
@@ -357,9 +357,9 @@ impl Learners {
         let learner = &mut self.list[at];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_ours, learner.past, learner.takes_leases) =
-            (info.is_ours, info.past, info.takes_leases);
-        learner.takes_probes = info.takes_probes;
+        (learner.is_oxkeeper, learner.past, learner.supports_leases) =
+            (info.is_oxkeeper, info.past, info.supports_leases);
+        learner.supports_probes = info.supports_probes;
         learner.is_3_4 = info.config_version.is_none();
         learner.was_member = info.past.is_some_and(|past| past.was_member);
         learner.accepted = epoch_of(packet.zxid);
@@ -486,12 +486,12 @@ impl Learners {
     pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: LeaderFlags) {
         let learner = &mut self.list[at];
         learner.stage = Stage::Serving;
-        let data = learner.takes_leases.then(|| terms.encode());
+        let data = learner.supports_leases.then(|| terms.encode());
         shared.send(learner.link, Packet { data, ..Packet::new(PacketKind::UPTODATE, Zxid(-1)) });
     }
 
     /// Returns whether a learner serves clients without a lease.
     pub fn has_unleased(&self) -> bool {
-        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.takes_leases)
+        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.supports_leases)
     }
 }

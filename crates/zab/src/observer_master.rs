@@ -116,7 +116,8 @@ impl ObserverMaster {
         }
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
-            let data = observer.takes_leases.then(|| terms(is_leased, shared.is_stalled).encode());
+            let data =
+                observer.supports_leases.then(|| terms(is_leased, shared.is_stalled).encode());
             shared.send(
                 observer.link,
                 Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },

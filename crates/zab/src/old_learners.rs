@@ -32,7 +32,7 @@ impl OldReader {
     /// Only 3.4 can be recognized on the wire. Later releases are taken for the configured one.
     pub(crate) fn of(learner: &Learner, compatible_with: Option<ZooKeeperVersion>) -> Option<Self> {
         let version = if learner.is_3_4 { Some(ZooKeeperVersion::V3_4) } else { compatible_with };
-        let version = version.filter(|_| !learner.is_ours)?;
+        let version = version.filter(|_| !learner.is_oxkeeper)?;
         Some(Self { version, may_snap: compatible_with == Some(version) })
     }
 }
@@ -75,7 +75,7 @@ pub(crate) struct FailingLearners(BTreeMap<Sid, SyncFailures>);
 impl FailingLearners {
     pub fn note_failure(&mut self, now_ms: u64, learner: &Learner) {
         let has_room = self.0.len() < MAX_LEARNERS || self.0.contains_key(&learner.sid);
-        if has_room && !learner.is_ours {
+        if has_room && !learner.is_oxkeeper {
             let failures = self.0.entry(learner.sid).or_default();
             let count = failures.count.saturating_add(1);
             let is_3_4 = learner.is_3_4;
@@ -94,7 +94,7 @@ impl FailingLearners {
 
     /// Returns the failures of a learner, if they are persistent.
     pub fn persistent(&self, learner: &Learner) -> Option<&SyncFailures> {
-        self.0.get(&learner.sid).filter(|it| !learner.is_ours && it.count >= FAILURE_THRESHOLD)
+        self.0.get(&learner.sid).filter(|it| !learner.is_oxkeeper && it.count >= FAILURE_THRESHOLD)
     }
 
     pub fn all(&self) -> &BTreeMap<Sid, SyncFailures> {

@@ -62,7 +62,7 @@ pub struct PeerOptions {
     /// After this time an elected leader without a quorum resigns when a voter that elected it
     /// looks for a leader again (`zookeeper.leader.maxTimeToWaitForEpoch`), milliseconds; `None`:
     /// only `initLimit` counts.
-    pub epoch_patience_ms: Option<u64>,
+    pub epoch_timeout_ms: Option<u64>,
     /// The counter at which a leader asks for a new epoch: the last one there is, except in tests.
     pub last_counter: u32,
     /// `reconfigEnabled`.
@@ -109,7 +109,7 @@ impl PeerOptions {
             min_notification_ms: 200,
             max_notification_ms: 60_000,
             finalize_wait_ms: 200,
-            epoch_patience_ms: None,
+            epoch_timeout_ms: None,
             last_counter: u32::MAX,
             reconfig_enabled: false,
             founder: None,

@@ -71,7 +71,7 @@ kinds! {
     INFORMANDACTIVATE = 19,
     /// Both ways, only between servers that have agreed on leases: a [`crate::LeaseMessage`].
     BEAT = 1001,
-    /// Both ways, only with [`LearnerInfo::takes_probes`]: a check before a leadership transfer.
+    /// Both ways, only with [`LearnerInfo::supports_probes`]: a check before a leadership transfer.
     PROBE = 1002,
     /// Leader to such a learner: the session in the data was resumed on another server.
     MOVED = 1003,
@@ -219,13 +219,13 @@ pub struct LearnerInfo {
     /// The version of its configuration, if it sends one.
     pub config_version: Option<i64>,
     /// Whether the learner is an Oxkeeper server, which says so after the bytes that Java reads.
-    pub is_ours: bool,
+    pub is_oxkeeper: bool,
     /// The history of an Oxkeeper server. Those that write format 1 do not send it.
     pub past: Option<HistorySummary>,
     /// Whether the learner holds a lease if its leader grants one. It says so after its history.
-    pub takes_leases: bool,
+    pub supports_leases: bool,
     /// Whether it understands PROBE, MOVED and PROGRESS, as Oxkeeper does from 0.3.0 on.
-    pub takes_probes: bool,
+    pub supports_probes: bool,
 }
 
 /// Marks what Oxkeeper servers add after the bytes that Java reads.
@@ -437,10 +437,10 @@ impl LearnerInfo {
             sid: long(0),
             protocol_version: version.unwrap_or(1),
             config_version: long(12),
-            is_ours: added.is_some(),
+            is_oxkeeper: added.is_some(),
             past: added.and_then(HistorySummary::decode),
-            takes_leases: flags & 1 != 0,
-            takes_probes: flags & 2 != 0,
+            supports_leases: flags & 1 != 0,
+            supports_probes: flags & 2 != 0,
         }
     }
 
@@ -450,12 +450,12 @@ impl LearnerInfo {
         out.long(self.sid.unwrap_or_default());
         out.int(self.protocol_version);
         out.long(self.config_version.unwrap_or_default());
-        if self.is_ours {
+        if self.is_oxkeeper {
             out.extend_from_slice(EXTENSION_MAGIC);
         }
         if let Some(past) = &self.past {
             past.encode(&mut out);
-            out.push(u8::from(self.takes_leases) | u8::from(self.takes_probes) << 1);
+            out.push(u8::from(self.supports_leases) | u8::from(self.supports_probes) << 1);
         }
         out.into()
     }
@@ -562,10 +562,10 @@ mod tests {
             sid: Some(2),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: false,
+            is_oxkeeper: false,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         let transaction = hex("03000019ece10000 00000002 0000000100000003 000001a2015f890c \
                                00000005 00000002 2f61 00000001 32 00000001 00000002 \
@@ -694,10 +694,10 @@ mod tests {
                 sid: Some(2),
                 protocol_version: PROTOCOL_VERSION,
                 config_version: Some(5),
-                is_ours: false,
+                is_oxkeeper: false,
                 past: None,
-                takes_leases: false,
-                takes_probes: false,
+                supports_leases: false,
+                supports_probes: false,
             }
             .encode();
             let info = LearnerInfo::decode(Some(&whole[..length]));
@@ -707,10 +707,10 @@ mod tests {
                     sid,
                     protocol_version: version,
                     config_version: config,
-                    is_ours: false,
+                    is_oxkeeper: false,
                     past: None,
-                    takes_leases: false,
-                    takes_probes: false
+                    supports_leases: false,
+                    supports_probes: false
                 }
             );
         }

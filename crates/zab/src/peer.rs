@@ -191,7 +191,7 @@ impl Peer {
         }
         self.settle_role(now_ms);
         if is_tick {
-            self.watch_prospects(now_ms);
+            self.update_isolation(now_ms);
         }
     }
 
@@ -250,7 +250,7 @@ impl Peer {
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
                 if let Some(doubt) = Suspicion::decode(&message) {
-                    return self.hear_doubt(now_ms, from, doubt);
+                    return self.handle_suspicion(now_ms, from, doubt);
                 }
                 match Notification::decode(&message) {
                     Ok(vote) => self.hear_vote(now_ms, from, vote),
@@ -277,7 +277,7 @@ impl Peer {
     fn hear_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
         let is_looking = vote.state == Some(PeerState::Looking);
         if is_looking {
-            self.shared.vitals.lock().reach(now_ms, from, true);
+            self.shared.leases.lock().reach(now_ms, from, true);
             self.note_applicant(now_ms, from);
             self.learn_pause(now_ms, from, &vote);
         }
@@ -520,7 +520,7 @@ impl Peer {
     fn confirmation(&self, now_ms: u64) -> Option<(u64, bool)> {
         match &self.state {
             State::Leading(leading) if leading.is_established() => {
-                let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
+                let by_beats_ms = self.shared.leases.lock().confirmed_ms(now_ms, self.me());
                 Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
             }
             State::Following(following) if following.is_serving() => {
@@ -534,7 +534,7 @@ impl Peer {
     fn leave(&mut self, now_ms: u64, reason: Reason) {
         info!("Restarting leader election: {reason}");
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
-            self.shared.meet(obstacle);
+            self.shared.report_obstacle(obstacle);
         }
         self.note_unreachable_leader(now_ms, reason);
         self.shared.is_stalled = false;
@@ -573,7 +573,7 @@ impl Peer {
             self.served = Some((self.shared.current, was_leased));
             self.note_role_end(now_ms);
         }
-        self.shared.vitals.lock().resign();
+        self.shared.leases.lock().resign();
         if let Some(election) = &mut self.election {
             election.stop();
             if let State::Following(following) = &self.state
@@ -586,7 +586,7 @@ impl Peer {
         self.shared.abandon_snapshot();
         self.shared.outputs.push_back(Output::Role(RoleChange::Look { reason }));
         self.state = State::Ending { step: self.shared.barrier() };
-        self.watch_prospects(now_ms);
+        self.update_isolation(now_ms);
     }
 
     /// Begins the role that an election has given.
@@ -602,7 +602,7 @@ impl Peer {
         debug_assert!(!self.shared.has_pending_epoch(), "roles-do-not-overlap: epoch not durable");
         debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
-            self.shared.vitals.lock().has_resigned(),
+            self.shared.leases.lock().has_resigned(),
             "told-before-expiry: still renewing the leases of the previous role"
         );
         self.count_election(now_ms);
@@ -611,12 +611,12 @@ impl Peer {
         let connect_timeout_ms = election.unreachable.connect_timeout_ms();
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
-            let patience_ms = if is_successor {
+            let epoch_timeout_ms = if is_successor {
                 leadership_transfer::SUCCESSOR_TIMEOUT_MS
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };
-            State::Leading(Leading::begin(now_ms, &mut self.shared, patience_ms))
+            State::Leading(Leading::begin(now_ms, &mut self.shared, epoch_timeout_ms))
         } else {
             let is_observer = self.shared.is_observer();
             let upstream = match is_observer && self.shared.options.observer_masters {
@@ -679,10 +679,10 @@ impl Peer {
                 }
                 ElectionOutput::Elected { leader, .. } => self.elected(now_ms, leader),
                 ElectionOutput::VoterLooks { from } => {
-                    let patience_ms = self.shared.options.epoch_patience_ms;
+                    let epoch_timeout_ms = self.shared.options.epoch_timeout_ms;
                     if let State::Leading(leading) = &self.state
-                        && patience_ms.is_some_and(|patience_ms| {
-                            leading.has_waited_longer(now_ms, patience_ms)
+                        && epoch_timeout_ms.is_some_and(|epoch_timeout_ms| {
+                            leading.has_waited_longer(now_ms, epoch_timeout_ms)
                         })
                     {
                         info!("Server {from} voted for this server but is LOOKING again");

@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
     pub awake: PauseTracker,
-    pub vitals: Arc<Leases>,
+    pub leases: Arc<Leases>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
     pub accepted: i64,
@@ -127,7 +127,7 @@ impl Shared {
             successor: None,
             is_stopping: false,
             awake: PauseTracker::default(),
-            vitals: Leases::new(options.me),
+            leases: Leases::new(options.me),
             options,
             config,
             history,
@@ -168,7 +168,7 @@ impl Shared {
     }
 
     /// Logs what keeps this server from serving, and remembers it for [`crate::Peer::waiting`].
-    pub fn meet(&mut self, obstacle: Obstacle) {
+    pub fn report_obstacle(&mut self, obstacle: Obstacle) {
         warn!("{obstacle}");
         self.obstacle = Some(obstacle);
     }
@@ -179,7 +179,7 @@ impl Shared {
 
     /// Whether this member takes part in leases. Observers without an id cannot be told apart by
     /// their heartbeats.
-    pub fn takes_leases(&self) -> bool {
+    pub fn supports_leases(&self) -> bool {
         self.options.silence_ms > 0 && self.me() != crate::ANONYMOUS
     }
 
@@ -187,14 +187,14 @@ impl Shared {
     /// needs that much longer to repeat a lost heartbeat.
     pub fn silence_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
-        let round_trip_ms = self.vitals.lock().round_trip_ms().min(configured_ms);
+        let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
         (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
     }
 
     /// Passes the current quorum rules to the lease state.
     pub fn share_quorums(&self) {
         let seen = self.seen.iter().map(|(_, quorum)| quorum);
-        self.vitals.lock().set_quorums([&self.quorum].into_iter().chain(seen).cloned().collect());
+        self.leases.lock().set_quorums([&self.quorum].into_iter().chain(seen).cloned().collect());
     }
 
     pub fn send(&mut self, link: LinkId, packet: Packet) {

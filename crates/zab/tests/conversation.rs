@@ -687,10 +687,10 @@ fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
         sid: Some(sid),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     Packet::with_data(kind, z(accepted, 0), info.encode())
 }
@@ -942,10 +942,10 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
-        is_ours: true,
+        is_oxkeeper: true,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
     assert_eq!(
@@ -974,10 +974,10 @@ fn another_history_is_replaced_and_not_continued() {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: Some(past),
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1088,7 +1088,7 @@ fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
     let mut server = established(500);
     server.give(Input::LinkUp { link: LinkId(2) });
     let mut ours = info(PacketKind::FOLLOWERINFO, 2, 2);
-    let described = LearnerInfo { is_ours: true, ..LearnerInfo::decode(ours.data.as_deref()) };
+    let described = LearnerInfo { is_oxkeeper: true, ..LearnerInfo::decode(ours.data.as_deref()) };
     ours.data = Some(described.encode());
     server.from(2, ours);
     server.from(2, ack_epoch(z(2, 3), 2));
@@ -1148,19 +1148,19 @@ fn learners_that_cannot_be_led_are_dropped() {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(1),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     let old_protocol = LearnerInfo {
         sid: Some(2),
         protocol_version: 1,
         config_version: Some(0),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     let cases: [(&str, Vec<Packet>); 5] = [
         (
@@ -1224,10 +1224,10 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
             sid: Some(sid),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
@@ -1389,10 +1389,10 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: Some(past),
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1542,8 +1542,8 @@ fn a_leader_without_a_quorum_gives_up() {
 
 #[test]
 fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
-    let impatient = |patience_ms| {
-        let options = PeerOptions { epoch_patience_ms: patience_ms, ..PeerOptions::new(Sid(3)) };
+    let impatient = |timeout_ms| {
+        let options = PeerOptions { epoch_timeout_ms: timeout_ms, ..PeerOptions::new(Sid(3)) };
         let mut server = Server::member_with(&three(), durable(z(2, 3), 2, 2), options);
         server.wants();
         server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
@@ -1768,7 +1768,7 @@ fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them(
 
         let of_java = info(PacketKind::OBSERVERINFO, 9, 2);
         let mut of_ours = LearnerInfo::decode(of_java.data.as_deref());
-        (of_ours.sid, of_ours.is_ours, of_ours.past) =
+        (of_ours.sid, of_ours.is_oxkeeper, of_ours.past) =
             (Some(8), true, Some(HistorySummary::default()));
         let of_ours = Packet { data: Some(of_ours.encode()), ..of_java.clone() };
         for (link, hello, bytes) in [(7, of_java, 4), (8, of_ours, 15 + u8::from(offered == all))] {
@@ -1974,10 +1974,10 @@ fn a_server_outside_the_configuration_is_known_when_it_returns() {
             sid: Some(sid),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()));

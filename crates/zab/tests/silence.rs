@@ -121,10 +121,10 @@ impl World {
             let to = beat.to().0 as usize - 1;
             let arrives = !self.is_muted(from, to) && !self.asleep.contains(&to);
             let sender = Sid(from as i64 + 1);
-            Some((to, arrives.then(|| self.peers[to].vitals().hear(self.now_ms, sender, beat))??))
+            Some((to, arrives.then(|| self.peers[to].leases().hear(self.now_ms, sender, beat))??))
         };
         for at in (0..3).filter(|at| !self.asleep.contains(at)) {
-            for beat in self.peers[at].vitals().tick(self.now_ms) {
+            for beat in self.peers[at].leases().tick(self.now_ms) {
                 deliver(at, beat).and_then(|(from, answer)| deliver(from, answer));
             }
         }
@@ -189,7 +189,7 @@ impl World {
                 }
                 if self.old == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
                     let info = LearnerInfo::decode(packet.data.as_deref());
-                    packet.data = Some(LearnerInfo { takes_probes: false, ..info }.encode());
+                    packet.data = Some(LearnerInfo { supports_probes: false, ..info }.encode());
                 }
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =

@@ -33,7 +33,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         }
     }
     for list in oxkeeper_tls::decode_revocation_lists(bytes).into_iter().flatten() {
-        let _ = (list.issuer(), list.updates(), list.has_unknown_meaning());
+        let _ = (list.issuer(), list.updates(), list.has_unsupported_critical_extension());
         let _ = list.is_signed_by(&AUTHORITY.key().expect("a key"));
         assert!(!list.lists(&AUTHORITY) || list.names_as_issuer(&AUTHORITY));
     }

@@ -377,8 +377,8 @@ impl Machine {
         let mut front =
             Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
         let dialect = Arc::new(Dialect::new(true));
-        core.speak(dialect.clone());
-        front.speak(dialect);
+        core.set_dialect(dialect.clone());
+        front.set_dialect(dialect);
         Self {
             now,
             tree,

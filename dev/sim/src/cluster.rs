@@ -717,7 +717,7 @@ impl Cluster {
             }
             self.report.fed += usize::from(
                 matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
-                    && self.is_fed(host),
+                    && self.uses_observer_master(host),
             );
             self.oracle.event(host, event);
         }

@@ -80,7 +80,7 @@ impl ConfigFiles {
             Self { disk: disk.clone(), dynamic, copy: known.copy.clone(), is_read_only };
         // An old file that remains does no harm.
         let _ = at_once.map(|step| files.carry_out(step));
-        if known.is_from_copy && known.copy.was_in_force(&known.in_force) {
+        if known.is_from_copy && known.copy.was_active(&known.in_force) {
             let _ = files.activate_beside(&known.in_force);
         }
         (files, known)

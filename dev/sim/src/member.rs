@@ -272,9 +272,9 @@ impl Member {
             options.outstanding_limit,
             options.strain.map(Strain::new),
         );
-        reactors.obey(peer.vitals());
+        reactors.set_lease(peer.leases());
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
-        reactors.speak(&mut core, options.clickhouse_enabled);
+        reactors.set_dialect(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
         core.set_slices(options.slices);
         if let Some(state) = handed {
@@ -470,7 +470,7 @@ impl Member {
     pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
         let known = self.core.sessions().and_then(|all| all.get(session));
         known.is_some_and(|known| {
-            self.peer().vitals().earliest_expiry_ms(&known.whereabouts) > now.mono_ms
+            self.peer().leases().earliest_expiry_ms(&known.whereabouts) > now.mono_ms
         })
     }
 

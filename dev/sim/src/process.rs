@@ -97,8 +97,8 @@ impl Process {
     }
 
     /// Switches ClickHouse Keeper's dialect on or off.
-    pub fn speak(&mut self, is_enabled: bool) {
-        self.reactors.speak(&mut self.core, is_enabled);
+    pub fn set_dialect(&mut self, is_enabled: bool) {
+        self.reactors.set_dialect(&mut self.core, is_enabled);
     }
 
     /// The committed tree.

@@ -315,15 +315,15 @@ impl Reactors {
     }
 
     /// Makes the reactors obey the lease of their member.
-    pub fn obey(&mut self, vitals: &Leases) {
-        self.all.iter_mut().for_each(|reactor| reactor.front.obey(vitals.lease()));
+    pub fn set_lease(&mut self, leases: &Leases) {
+        self.all.iter_mut().for_each(|reactor| reactor.front.set_lease(leases.lease()));
     }
 
     /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
-    pub fn speak(&mut self, core: &mut oxkeeper_replica::core::Core, is_enabled: bool) {
+    pub fn set_dialect(&mut self, core: &mut oxkeeper_replica::core::Core, is_enabled: bool) {
         let dialect = Arc::new(oxkeeper_replica::clickhouse::Dialect::new(is_enabled));
-        self.all.iter_mut().for_each(|reactor| reactor.front.speak(dialect.clone()));
-        core.speak(dialect);
+        self.all.iter_mut().for_each(|reactor| reactor.front.set_dialect(dialect.clone()));
+        core.set_dialect(dialect);
     }
 
     /// Returns whether a front has to be drained before anything is sent.

@@ -246,7 +246,7 @@ impl Standalone {
             match Process::start(&disk, self.now, draw_slices(self.seed)) {
                 Ok((mut process, start)) => {
                     let life = self.report.starts as u64;
-                    process.speak(crate::client::clickhouse::is_in_life(self.seed, life));
+                    process.set_dialect(crate::client::clickhouse::is_in_life(self.seed, life));
                     self.oracle.recovered(&start, process.tree());
                     self.process = Some(process);
                     self.report.starts += 1;

@@ -57,7 +57,7 @@ impl CertificateAuthority {
     /// Creates a CA with a new key. Times are in seconds since 1970.
     pub fn new(now: i64, ends: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let params = with_life(own_params(&key), now, ends);
+        let params = with_validity(own_params(&key), now, ends);
         let pem = params.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(params, key), pem, ends })
     }
@@ -79,7 +79,7 @@ impl CertificateAuthority {
 
     /// Returns a new key followed by its certificate, which is the form of ZooKeeper's PEM stores.
     pub fn issue(&self, holder: &Holder, now: i64, ends: i64) -> Result<String, Error> {
-        let mut params = with_life(named(&holder.name), now, ends);
+        let mut params = with_validity(named(&holder.name), now, ends);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -124,7 +124,7 @@ fn named(common_name: &str) -> CertificateParams {
     params
 }
 
-fn with_life(mut params: CertificateParams, now: i64, ends: i64) -> CertificateParams {
+fn with_validity(mut params: CertificateParams, now: i64, ends: i64) -> CertificateParams {
     let time = |seconds: i64| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.try_into().unwrap_or(0))
     };

@@ -194,7 +194,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     if matches.contains_id("server") {
         return download::run(matches);
     }
-    let source = places(matches, "from")?.expect("one of them is required");
+    let source = server_directories(matches, "from")?.expect("one of them is required");
     let target = path(matches, "to").expect("required");
     let mut shipping = backup::Backup::open(source, target)?;
     let is_once = matches.get_flag("once");
@@ -207,7 +207,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
         let pass = shipping.pass_with_progress(retain, &|bytes| progress.add(bytes));
         drop(progress);
         let pass = match pass {
-            Err(failure) if !is_once && shipping.is_source_damaged() => {
+            Err(failure) if !is_once && shipping.is_source_missing_files() => {
                 let since = failing_since.get_or_insert_with(|| {
                     eprintln!("Waiting for the server to repair its files: {}", failure.message);
                     Instant::now()
@@ -246,7 +246,7 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
-    let target = places(matches, "to")?;
+    let target = server_directories(matches, "to")?;
     if let Some(to) = target.as_ref().filter(|_| matches.get_flag("if-empty"))
         && restore::has_data(to)?
     {
@@ -306,7 +306,7 @@ pub(super) fn restore_state(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 /// Returns a server's directories: those in `--config`, or the one in `name` and `--log-dir`.
-fn places(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
+fn server_directories(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
     match (path(matches, "config"), path(matches, name)) {
         (Some(config), _) => directories_of(config).map(Some),
         (None, data) => Ok(data.map(|data| directories(Some(data), path(matches, "log-dir")))),
@@ -331,11 +331,11 @@ pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
 }
 
 pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
-    let places = match path(matches, "config") {
+    let server_directories = match path(matches, "config") {
         Some(config) => directories_of(config)?,
         None => directories(path(matches, "data-dir"), path(matches, "log-dir")),
     };
-    for directory in [&places.data, &places.log] {
+    for directory in [&server_directories.data, &server_directories.log] {
         if !directory.is_dir() {
             return Err(Failure::unexpected(format!(
                 "Path '{}' does not exist. ",
@@ -344,8 +344,8 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
         }
     }
     java::clean_up(
-        &places.log,
-        &places.data,
+        &server_directories.log,
+        &server_directories.data,
         *matches.get_one::<i32>("count").expect("it has a default"),
     )?;
     Ok(0)
@@ -365,16 +365,17 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
         say!("Unable to find config file at {}", config.display());
         return Ok(1);
     }
-    let places = match directories_of(&config) {
-        Ok(places) => places,
+    let server_directories = match directories_of(&config) {
+        Ok(server_directories) => server_directories,
         Err(failure) => {
             say!("{failure}");
             return Ok(1);
         }
     };
-    let log = (places.log != places.data).then_some(places.log.as_path());
+    let log = (server_directories.log != server_directories.data)
+        .then_some(server_directories.log.as_path());
     let request = initialize::Request {
-        data: &places.data,
+        data: &server_directories.data,
         log,
         my_id: text(matches, "myid"),
         force: matches.get_flag("force"),

@@ -206,7 +206,7 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
 
 /// Returns the arguments that were probably meant, if the first one is neither a subcommand nor a
 /// file: a similar subcommand, or `cli` before a command of the client.
-pub fn meant(arguments: &[String]) -> Option<String> {
+pub fn suggestion(arguments: &[String]) -> Option<String> {
     let is_word =
         |word: &&String| word.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(word).exists();
     let is_of_client = |word: &String| {
@@ -242,7 +242,7 @@ fn quoted(word: &str) -> String {
     if !word.is_empty() && word.chars().all(is_plain) {
         word.to_owned()
     } else {
-        format!("'{}'", oxkeeper_cli::harmless(word).replace('\'', r"'\''"))
+        format!("'{}'", oxkeeper_cli::escape_controls(word).replace('\'', r"'\''"))
     }
 }
 
@@ -311,7 +311,7 @@ mod tests {
             ("2181 /data", None),
         ] {
             let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            assert_eq!(meant(&words).as_deref(), expected, "{line}");
+            assert_eq!(suggestion(&words).as_deref(), expected, "{line}");
         }
     }
 

@@ -49,29 +49,29 @@ pub const VARIABLES: &[&str] = &[
     "ZOO_TLS_QUORUM_TRUSTSTORE_TYPE",
 ];
 
-fn asks_for(variable: Variable<'_>, name: &str) -> bool {
+fn is_enabled(variable: Variable<'_>, name: &str) -> bool {
     variable(name).is_some_and(|value| is_yes(&value))
 }
 
 /// Returns whether clients must authenticate.
-pub fn asks_for_logins(variable: Variable<'_>) -> bool {
-    asks_for(variable, "ZOO_ENABLE_AUTH")
+pub fn requires_client_sasl(variable: Variable<'_>) -> bool {
+    is_enabled(variable, "ZOO_ENABLE_AUTH")
 }
 
 /// Returns the options that require SASL. Bitnami's image instead sets an ACL on `/` at its first
 /// start.
-pub fn login_lines(variable: Variable<'_>) -> Vec<String> {
+pub fn client_sasl_lines(variable: Variable<'_>) -> Vec<String> {
     let lines = [
         "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
         "sessionRequireClientSASLAuth=true",
     ];
-    if asks_for_logins(variable) { lines.map(str::to_owned).into() } else { Vec::new() }
+    if requires_client_sasl(variable) { lines.map(str::to_owned).into() } else { Vec::new() }
 }
 
 /// Returns the lines of zoo.cfg.
 pub fn lines(variable: Variable<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    if asks_for(variable, "ZOO_TLS_CLIENT_ENABLE") {
+    if is_enabled(variable, "ZOO_TLS_CLIENT_ENABLE") {
         lines.push(format!(
             "secureClientPort={}",
             variable("ZOO_TLS_PORT_NUMBER").unwrap_or_else(|| TLS_PORT.to_owned())
@@ -79,7 +79,7 @@ pub fn lines(variable: Variable<'_>) -> Vec<String> {
         lines.extend(stores(variable, "ZOO_TLS_CLIENT", "ssl"));
         lines.extend(variable("ZOO_TLS_CLIENT_AUTH").map(|auth| format!("ssl.clientAuth={auth}")));
     }
-    if asks_for(variable, "ZOO_TLS_QUORUM_ENABLE") {
+    if is_enabled(variable, "ZOO_TLS_QUORUM_ENABLE") {
         lines.push("sslQuorum=true".to_owned());
         lines.extend(stores(variable, "ZOO_TLS_QUORUM", "ssl.quorum"));
         lines.extend(
@@ -87,8 +87,8 @@ pub fn lines(variable: Variable<'_>) -> Vec<String> {
                 .map(|auth| format!("ssl.quorum.clientAuth={auth}")),
         );
     }
-    lines.extend(login_lines(variable));
-    if asks_for(variable, "ZOO_ENABLE_QUORUM_AUTH") {
+    lines.extend(client_sasl_lines(variable));
+    if is_enabled(variable, "ZOO_ENABLE_QUORUM_AUTH") {
         lines.extend(
             ["enableSasl", "learnerRequireSasl", "serverRequireSasl"]
                 .map(|option| format!("quorum.auth.{option}=true")),
@@ -140,14 +140,14 @@ pub fn super_digest_option(
 /// Users or passwords are missing, or cannot be represented in a JAAS file.
 pub fn jaas(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     let mut text = String::new();
-    if asks_for(variable, "ZOO_ENABLE_AUTH") {
+    if is_enabled(variable, "ZOO_ENABLE_AUTH") {
         text += &server_section(variable, "Server", ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"])?;
         if variable("ZOO_CLIENT_USER").is_some() {
             text +=
                 &client_section(variable, "Client", ["ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"])?;
         }
     }
-    if asks_for(variable, "ZOO_ENABLE_QUORUM_AUTH") {
+    if is_enabled(variable, "ZOO_ENABLE_QUORUM_AUTH") {
         text += &server_section(
             variable,
             "QuorumServer",

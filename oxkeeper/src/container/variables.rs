@@ -72,7 +72,7 @@ pub fn any_option(name: &str, value: &str) -> Option<String> {
 
 /// Whether a variable looks like one for this image, or is one of Confluent's, and is not read.
 /// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
-pub fn is_unread(name: &str) -> bool {
+pub fn is_unsupported(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHERS.contains(&name)
             || security_settings::VARIABLES.contains(&name)
@@ -238,7 +238,7 @@ pub mod tests {
             ("ZOO_SERVICE_HOST", false),
             ("ZOO_PORT_2181_TCP", false),
         ] {
-            assert_eq!(is_unread(name), expected, "{name}");
+            assert_eq!(is_unsupported(name), expected, "{name}");
         }
     }
 

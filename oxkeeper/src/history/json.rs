@@ -4,7 +4,7 @@
 
 use super::{Printer, masked};
 use crate::calendar::Local;
-use oxkeeper_cli::{export, harmless};
+use oxkeeper_cli::{escape_controls, export};
 use oxkeeper_history::{
     Action, Cause, Client, Data, Ending, Entry, Event, Fact, Gap, Kind, Line, Moment, Note,
     difference,
@@ -21,17 +21,17 @@ pub struct Lines<'a, W> {
 
 /// Returns the line of an error, for standard error.
 pub fn failure(message: &str) -> String {
-    harmless(&json!({"type": "error", "message": message}).to_string())
+    escape_controls(&json!({"type": "error", "message": message}).to_string())
 }
 
 /// Returns the line of a remark.
 pub fn remark(message: &str) -> String {
-    harmless(&json!({"type": "remark", "message": message}).to_string())
+    escape_controls(&json!({"type": "remark", "message": message}).to_string())
 }
 
 impl<W: Write> Lines<'_, W> {
     fn print(&mut self, value: &Value) -> io::Result<()> {
-        writeln!(self.out, "{}", harmless(&value.to_string()))
+        writeln!(self.out, "{}", escape_controls(&value.to_string()))
     }
 
     /// Begins an object with its type and place. Members that are unknown are null.

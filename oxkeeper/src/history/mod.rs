@@ -174,7 +174,7 @@ impl Search<'_> {
             remarks
                 .push("--since is earlier than the oldest transaction in these files.".to_owned());
         }
-        remarks.extend(newest.and_then(|zxid| self.doubt(zxid)));
+        remarks.extend(newest.and_then(|zxid| self.uncommitted_warning(zxid)));
         let unread = self.history.unread_notes().iter();
         remarks.extend(unread.map(|why| format!("Cannot read the session records in {why}.")));
         for remark in remarks.into_iter().chain(self.place.hints(&self.history)) {
@@ -196,7 +196,7 @@ impl Search<'_> {
     }
 
     /// Returns a warning if a transaction may still be truncated.
-    fn doubt(&self, zxid: Zxid) -> Option<String> {
+    fn uncommitted_warning(&self, zxid: Zxid) -> Option<String> {
         (!self.history.is_committed(zxid)).then(|| {
             format!(
                 "Cannot confirm from these files that zxid {zxid} was committed. If this server \
@@ -273,7 +273,9 @@ impl Search<'_> {
                  missing. Compare with another server or a backup."
             )
         }));
-        remarks.extend(self.doubt(past.zxid).into_iter().chain(self.place.hints(&self.history)));
+        remarks.extend(
+            self.uncommitted_warning(past.zxid).into_iter().chain(self.place.hints(&self.history)),
+        );
         for remark in remarks {
             let line = if self.matches.get_flag("json") { json::remark(&remark) } else { remark };
             // Without standard error there is no way to report anything.

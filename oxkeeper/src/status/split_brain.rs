@@ -53,7 +53,7 @@ impl fmt::Display for Conflict {
 /// Whether the roles alone show several leaders or standalone servers, with a member among them.
 pub fn is_suspected(views: &[View]) -> bool {
     let count = |role: Role| views.iter().filter(|view| view.role == role).count();
-    let leaders: BTreeSet<i64> = views.iter().filter_map(told_leader).collect();
+    let leaders: BTreeSet<i64> = views.iter().filter_map(reported_leader).collect();
     (1..views.len()).contains(&count(Role::Standalone))
         || views.iter().filter(|view| view.has_member_files).count() > 1
         || count(Role::Leader) > 1
@@ -64,7 +64,7 @@ pub fn is_suspected(views: &[View]) -> bool {
 pub fn conflicts(views: &[View], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<Conflict> {
     // A ZooKeeper leader beside Oxkeeper followers is not suspect, yet it may not be their leader.
     let has_unnamed_leader = views.iter().any(|it| it.role == Role::Leader && it.id.is_none())
-        && views.iter().any(|it| told_leader(it).is_some());
+        && views.iter().any(|it| reported_leader(it).is_some());
     if !is_suspected(views) && !has_unnamed_leader {
         return Vec::new();
     }
@@ -109,7 +109,7 @@ fn is_same_split(a: &Conflict, b: &Conflict) -> bool {
     }
 }
 
-fn told_leader(view: &View) -> Option<i64> {
+fn reported_leader(view: &View) -> Option<i64> {
     match view.role {
         Role::Leader => view.id,
         Role::Learner(leader) => leader,
@@ -138,7 +138,7 @@ impl<'a> Servers<'a> {
         if std::ptr::eq(lister, other) || self.ids(lister, other).is_empty() {
             return None;
         }
-        let leaders = [lister, other].map(|server| match (told_leader(server), server.role) {
+        let leaders = [lister, other].map(|server| match (reported_leader(server), server.role) {
             (None, Role::Leader) => self.ids(lister, server),
             (told, _) => BTreeSet::from_iter(told),
         });
@@ -315,7 +315,7 @@ mod tests {
         let local = "1=127.0.0.1:2888;2181 2=127.0.0.1:2889;2182";
         let mut in_contact = view("a", Leader, Some(1), THREE);
         in_contact.members.values_mut().for_each(|line| line.is_up = true);
-        let harmless = [
+        let escape_controls = [
             vec![alone("a"), alone("b")],
             vec![alone("a"), former_member("b")],
             vec![view("a", Leader, Some(1), THREE), former_member("d")],
@@ -347,7 +347,7 @@ mod tests {
             ],
             vec![in_contact, alone("c")],
         ];
-        for views in harmless {
+        for views in escape_controls {
             assert_eq!(count(&views), 0, "{views:#?}");
         }
     }

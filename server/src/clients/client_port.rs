@@ -145,7 +145,7 @@ impl ClientPort {
                 return Next::Refused;
             }
             Ok(Arrival::Nothing) => {
-                self.accept_at_ms = self.reserve.next_look_ms(now_ms);
+                self.accept_at_ms = self.reserve.next_poll_ms(now_ms);
                 return Next::Nothing;
             }
             Err(error) => {
@@ -167,7 +167,7 @@ impl ClientPort {
             }
         };
         let is_by_secure_port = self.handshake_limits.is_some();
-        let limits_later = is_by_secure_port.then(|| self.limits.clone());
+        let limits_after_handshake = is_by_secure_port.then(|| self.limits.clone());
         if round_trip(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
             // The connection works without the limit, which some sandboxed kernels lack.
             let _ = limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
@@ -177,7 +177,7 @@ impl ClientPort {
                 stream,
                 peer,
                 admission,
-                limits_later,
+                limits_after_handshake,
                 is_by_secure_port,
                 identities: Vec::new(),
             }),

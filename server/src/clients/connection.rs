@@ -123,7 +123,7 @@ pub struct Accepted {
     pub peer: SocketAddr,
     pub admission: Admission,
     /// The limits that replace those of `admission` once the TLS handshake is complete.
-    pub limits_later: Option<Arc<ConnectionLimits>>,
+    pub limits_after_handshake: Option<Arc<ConnectionLimits>>,
     pub is_by_secure_port: bool,
     /// The identities from the client's TLS certificate.
     pub identities: Vec<Identity>,

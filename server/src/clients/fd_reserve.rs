@@ -66,7 +66,7 @@ impl Reserve {
                 return Ok(new.refuse());
             }
             self.waiting.push_back(new);
-            if self.waiting.len() > supply.most_strangers(MAX_WAITING)
+            if self.waiting.len() > supply.max_unidentified(MAX_WAITING)
                 && let Some(oldest) = self.waiting.pop_front()
             {
                 return Ok(oldest.refuse());
@@ -75,7 +75,7 @@ impl Reserve {
     }
 
     /// Returns when [`Self::accept`] has to be called again, even without a new connection.
-    pub fn next_look_ms(&self, now_ms: u64) -> Option<u64> {
+    pub fn next_poll_ms(&self, now_ms: u64) -> Option<u64> {
         (!self.waiting.is_empty()).then_some(now_ms + POLL_INTERVAL_MS)
     }
 

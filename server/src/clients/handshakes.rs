@@ -45,8 +45,8 @@ const BEGUN_PER_TURN: usize = 4;
 pub struct Handshakes {
     threads: Vec<Arc<Queue<PendingHandshake>>>,
     next: AtomicUsize,
-    under_way: Arc<AtomicUsize>,
-    most: usize,
+    in_progress: Arc<AtomicUsize>,
+    max_concurrent: usize,
 }
 
 /// A connection whose client begins with TLS.
@@ -98,29 +98,32 @@ impl Handshakes {
             )?;
             queues.push(queue);
         }
-        let most =
-            services.config.security.most_handshakes.map_or(MAX_HANDSHAKES, |most| most as usize);
+        let max_concurrent = services
+            .config
+            .security
+            .max_handshakes
+            .map_or(MAX_HANDSHAKES, |max_concurrent| max_concurrent as usize);
         Ok(Arc::new(Self {
             threads: queues,
             next: AtomicUsize::new(0),
-            under_way: services.tls_handshakes.clone(),
-            most,
+            in_progress: services.tls_handshakes.clone(),
+            max_concurrent,
         }))
     }
 
     /// Returns the limit on concurrent handshakes per IP address, which leaves capacity for others.
-    pub fn most_of_address(&self) -> usize {
-        (self.most / 2).max(1)
+    pub fn max_per_address(&self) -> usize {
+        (self.max_concurrent / 2).max(1)
     }
 
     /// Begins a handshake, unless there are too many. `received` are bytes that have been read
     /// already.
     pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
-        let place = HandshakePermit(self.under_way.clone());
-        let before = self.under_way.fetch_add(1, Ordering::Relaxed);
+        let place = HandshakePermit(self.in_progress.clone());
+        let before = self.in_progress.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
         let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
-        if before >= self.most
+        if before >= self.max_concurrent
             || thread.push(PendingHandshake { accepted, received, _place: place }).is_err()
         {
             warn!(
@@ -155,7 +158,7 @@ struct Handshaker {
     clients: Vec<Option<Client>>,
     /// Clients whose handshakes have not started. Those in progress have priority, so that in a
     /// burst handshakes complete steadily instead of all at the end.
-    newcomers: VecDeque<u32>,
+    not_started: VecDeque<u32>,
     free: Vec<u32>,
     next_serial: u64,
     deadlines: Deadlines,
@@ -207,7 +210,7 @@ impl Handshaker {
             queue,
             wakeup,
             clients: Vec::new(),
-            newcomers: VecDeque::new(),
+            not_started: VecDeque::new(),
             free: Vec::new(),
             next_serial: 0,
             deadlines: Deadlines::default(),
@@ -219,7 +222,7 @@ impl Handshaker {
     }
 
     /// Returns the clock for handshake timeouts: monotonic time minus this thread's busy time.
-    fn patience_ms(&self) -> u64 {
+    fn timeout_clock_ms(&self) -> u64 {
         self.services.now().mono_ms.saturating_sub(self.worked.as_millis() as u64)
     }
 
@@ -231,11 +234,11 @@ impl Handshaker {
         let mut guests = Vec::new();
         while !self.services.is_stopping() {
             let timeout = self.deadlines.next_ms().map(|at_ms| {
-                Duration::from_millis(at_ms.saturating_sub(self.patience_ms()).max(1))
+                Duration::from_millis(at_ms.saturating_sub(self.timeout_clock_ms()).max(1))
             });
             let may_sleep =
                 self.wakeup.fall_asleep(|| !self.queue.is_empty() || self.services.is_stopping());
-            let has_time = may_sleep && self.newcomers.is_empty();
+            let has_time = may_sleep && self.not_started.is_empty();
             let polled =
                 self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
             self.wakeup.awake();
@@ -259,7 +262,7 @@ impl Handshaker {
             // After a full batch of events, a client that has sent something may still be waiting
             // for its event.
             if count < EVENTS_PER_TURN {
-                self.close_silent();
+                self.close_timed_out();
             }
         }
     }
@@ -284,8 +287,9 @@ impl Handshaker {
         let session = self.context.accept(PortMode::Tls, &[&address]);
         let serial = self.next_serial;
         self.next_serial += 1;
-        let patience_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
-        self.deadlines.add(self.patience_ms() + patience_ms, ConnectionId { slot, serial });
+        let timeout_clock_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
+        self.deadlines
+            .add(self.timeout_clock_ms() + timeout_clock_ms, ConnectionId { slot, serial });
         self.clients[slot as usize] = Some(Client {
             guest,
             session,
@@ -295,12 +299,12 @@ impl Handshaker {
             is_newcomer: true,
             is_refused: false,
         });
-        self.newcomers.push_back(slot);
+        self.not_started.push_back(slot);
     }
 
     fn begin_some(&mut self) {
         for _ in 0..BEGUN_PER_TURN {
-            let Some(slot) = self.newcomers.pop_front() else { return };
+            let Some(slot) = self.not_started.pop_front() else { return };
             if let Some(client) = &mut self.clients[slot as usize] {
                 client.is_newcomer = false;
                 self.advance(slot);
@@ -356,10 +360,13 @@ impl Handshaker {
     fn admit(&mut self, client: Client) -> Result<(), String> {
         let Client { guest, session, plain, .. } = client;
         let PendingHandshake {
-            accepted: Accepted { mut stream, peer, admission, limits_later, is_by_secure_port, .. },
+            accepted:
+                Accepted {
+                    mut stream, peer, admission, limits_after_handshake, is_by_secure_port, ..
+                },
             ..
         } = guest;
-        let admission = match limits_later.map(|limits| limits.admit(peer.ip())) {
+        let admission = match limits_after_handshake.map(|limits| limits.admit(peer.ip())) {
             None => admission,
             Some(Ok(counted)) => counted,
             Some(Err(refusal)) => {
@@ -382,8 +389,14 @@ impl Handshaker {
             established.incomplete,
         );
         self.next_reactor = (self.next_reactor + 1) % self.tasks.len();
-        let accepted =
-            Accepted { stream, peer, admission, limits_later: None, is_by_secure_port, identities };
+        let accepted = Accepted {
+            stream,
+            peer,
+            admission,
+            limits_after_handshake: None,
+            is_by_secure_port,
+            identities,
+        };
         let given = self.tasks[self.next_reactor].push(ReactorTask::Serve(accepted));
         given.map_err(|_| "the client I/O thread is overloaded".to_owned())
     }
@@ -396,8 +409,8 @@ impl Handshaker {
     }
 
     /// Closes connections whose clients have not finished their handshakes in time.
-    fn close_silent(&mut self) {
-        for ConnectionId { slot, serial } in self.deadlines.take_due(self.patience_ms()) {
+    fn close_timed_out(&mut self) {
+        for ConnectionId { slot, serial } in self.deadlines.take_due(self.timeout_clock_ms()) {
             if let Some(client) =
                 self.clients[slot as usize].take_if(|client| client.serial == serial)
             {

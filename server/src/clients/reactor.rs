@@ -120,8 +120,8 @@ pub struct Reactor {
     writers: Vec<(u32, u64)>,
     /// The last client that has used up a slice, and when.
     last_heavy: Option<(SessionId, SocketAddr, u64)>,
-    slow_gate: LogLimiter,
-    crowd_gate: LogLimiter,
+    slow_log_limiter: LogLimiter,
+    overload_log_limiter: LogLimiter,
     deadlines: Deadlines,
     /// When the front wants to be called, see [`Front::next_timer_ms`].
     front_timer_ms: Option<u64>,
@@ -176,8 +176,8 @@ impl Reactor {
             stopwatch: Stopwatch::default(),
             writers: Vec::new(),
             last_heavy: None,
-            slow_gate: LogLimiter::default(),
-            crowd_gate: LogLimiter::default(),
+            slow_log_limiter: LogLimiter::default(),
+            overload_log_limiter: LogLimiter::default(),
             deadlines: Deadlines::default(),
             front_timer_ms: None,
             lingering: VecDeque::new(),
@@ -255,7 +255,7 @@ impl Reactor {
         // After a full batch of events, a client that has sent something may still be waiting for
         // its event.
         if count < EVENTS_PER_TURN {
-            self.close_silent(now, front);
+            self.close_idle(now, front);
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
@@ -316,8 +316,8 @@ impl Reactor {
     /// Submits this turn's writes to the core, and blocking SASL steps to their thread pool.
     #[inline(always)]
     fn submit(&mut self, now: Now, front: &mut Front) {
-        if !front.login_steps().is_empty() {
-            for step in front.login_steps().drain(..) {
+        if !front.sasl_steps().is_empty() {
+            for step in front.sasl_steps().drain(..) {
                 if let Some(logins) = &self.helpers.logins {
                     // Cannot fail: the pool outlives the reactors.
                     let _ = logins.send(Step { reactor: self.index, step });
@@ -357,7 +357,7 @@ impl Reactor {
         for task in tasks.drain(..) {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
-                ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
+                ReactorTask::Login(step) => front.finish_sasl_step(step, &mut self.outputs),
                 ReactorTask::Reload(step, report) => {
                     // The reload may have given up waiting.
                     let _ = report.send(self.take_reload_step(front, step));
@@ -388,7 +388,7 @@ impl Reactor {
     /// Closes idle connections by ZooKeeper's rule: nothing was read or written for the session
     /// timeout. `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a
     /// session, and the time that a closing connection may go without sending.
-    fn close_silent(&mut self, now: Now, front: &mut Front) {
+    fn close_idle(&mut self, now: Now, front: &mut Front) {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
             return;

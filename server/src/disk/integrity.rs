@@ -73,7 +73,9 @@ impl FileGuard {
         }
         // An operator may have put the files back.
         services.log_gate.set_held(false);
-        if let Some(damage) = services.health.file_damage().filter(|it| it.repair != Repair::Done) {
+        if let Some(damage) =
+            services.health.file_corruption().filter(|it| it.repair != Repair::Done)
+        {
             record(&self.dispatcher, None);
             if let Some(ensemble) = &services.config.ensemble
                 && let Err(error) = self.store().restore_my_id(ensemble.my_id.0)
@@ -98,7 +100,7 @@ impl FileGuard {
 
     fn repair(&self, is_retry: bool) -> io::Result<()> {
         let dispatcher = &*self.dispatcher;
-        self.leave_log(is_retry)?;
+        self.roll_lost_log(is_retry)?;
         // After a crash before the snapshot is complete, a start must know that a log is lost.
         record(dispatcher, None);
         let through = self.store().last_synced();
@@ -114,13 +116,13 @@ impl FileGuard {
         }
         replace_damaged(dispatcher, || {
             // The highest urgency: a crash before the snapshot is complete loses data.
-            (0..2).for_each(|_| self.snapshots.hurry());
+            (0..2).for_each(|_| self.snapshots.raise_urgency());
             self.snapshots.take(dispatcher)
         })
     }
 
     /// Makes the writer continue in a new log, or wait if there is no place for one.
-    fn leave_log(&self, is_retry: bool) -> io::Result<()> {
+    fn roll_lost_log(&self, is_retry: bool) -> io::Result<()> {
         let gate = &self.dispatcher.services.log_gate;
         let mut store = self.store();
         if let Err(error) = store.reclaim_directories() {
@@ -165,7 +167,7 @@ pub fn first_damage(dispatcher: &Dispatcher) -> Option<Damage> {
 /// Reports damage in the log and in health. Also returns whether a repair was pending already.
 pub fn report(dispatcher: &Dispatcher, damage: &Damage) -> (FileCorruption, bool) {
     let health = &dispatcher.services.health;
-    let earlier = health.file_damage().filter(|it| it.repair != Repair::Done);
+    let earlier = health.file_corruption().filter(|it| it.repair != Repair::Done);
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
     let found = FileCorruption { what: damage.to_string(), since_ms, repair: Repair::Running };
     if earlier.is_none() {

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct SessionRecorder(pub Arc<Queue>);
 
 impl SessionListener for SessionRecorder {
-    fn see(
+    fn on_event(
         &self,
         what: SessionEvent,
         session: SessionId,

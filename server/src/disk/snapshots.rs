@@ -91,7 +91,7 @@ impl SnapshotRequests {
     }
 
     /// Reduces the throttling of the running snapshot.
-    pub fn hurry(&self) {
+    pub fn raise_urgency(&self) {
         self.state.urgency.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -121,7 +121,7 @@ pub struct TransactionWriter {
     pub wakeup: Arc<Wakeup>,
     pub recorder: Recorder,
     pub snapshots: SnapshotRequests,
-    /// Sends preallocation jobs to [`prepare_space`].
+    /// Sends preallocation jobs to [`preallocate`].
     pub zeros: SyncSender<ZeroAhead>,
     pub seed: u64,
     pub replayed: Replayed,
@@ -288,12 +288,12 @@ impl TransactionWriter {
                         "No space left for the transaction log: this server acknowledges no \
                          proposals until disk space is freed"
                     );
-                    self.tell_health(Space::None);
+                    self.report_disk_space(Space::None);
                     let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
                     if self.wait_for_space(bytes as u64 + MIN_FREE_BYTES) == Space::None {
                         return Appended::No;
                     }
-                    self.tell_health(Space::Free);
+                    self.report_disk_space(Space::Free);
                     info!("Disk space for the transaction log is available again");
                 }
                 Err(AppendError::NoSpace) => {
@@ -303,12 +303,12 @@ impl TransactionWriter {
                         "No space left for the transaction log: writes are refused until disk \
                          space is freed"
                     );
-                    self.tell_health(Space::None);
+                    self.report_disk_space(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
                     if self.wait_for_space(MIN_FREE_BYTES) == Space::Free {
                         self.dispatcher
                             .handle(self.dispatcher.services.now(), [Input::DiskSpaceAvailable]);
-                        self.tell_health(Space::Free);
+                        self.report_disk_space(Space::Free);
                     }
                     return Appended::No;
                 }
@@ -459,7 +459,7 @@ impl TransactionWriter {
             warn!("Too busy to snap, skipping");
             if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
                 pace.skipped_txns = 0;
-                self.snapshots.hurry();
+                self.snapshots.raise_urgency();
             }
             return;
         }
@@ -486,7 +486,7 @@ impl TransactionWriter {
         Space::None
     }
 
-    fn tell_health(&self, space: Space) {
+    fn report_disk_space(&self, space: Space) {
         let services = &self.dispatcher.services;
         services.health.disk_is_full(space != Space::Free, services.now().mono_ms);
     }
@@ -506,7 +506,7 @@ enum Space {
 }
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
-pub fn prepare_space(work: Receiver<ZeroAhead>) {
+pub fn preallocate(work: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
     for work in work {

@@ -72,7 +72,7 @@ pub struct Dispatcher {
     pub is_observing: AtomicBool,
     /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
-    pub hearing: InputWatermarks,
+    pub watermarks: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
     /// Threads that wait to change the tree.
@@ -150,7 +150,7 @@ impl<'a> LazyTreeGuard<'a> {
     }
 
     /// Unlocks the tree if a thread waits to change it.
-    pub fn let_writers_in(&mut self) {
+    pub fn yield_to_writers(&mut self) {
         if self.guard.is_some() && self.dispatcher.waiting_writers.load(Ordering::Relaxed) > 0 {
             self.release();
         }
@@ -169,7 +169,7 @@ impl Dispatcher {
         lock_profile::begin_if_asked();
         let now_ms = clock::now_ms();
         core.set_heard_through(now_ms);
-        core.speak(services.dialect.clone());
+        core.set_dialect(services.dialect.clone());
         let one_of = services
             .config
             .ensemble
@@ -178,7 +178,7 @@ impl Dispatcher {
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
             acks: AckClock::new(one_of),
-            hearing: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
+            watermarks: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
             waiters: Waiters::default(),
             ticker: OnceLock::new(),
             core: Mutex::new(RecordedCore {
@@ -254,9 +254,9 @@ impl Dispatcher {
 
     /// Yields to threads that are waiting for the core or the tree. Call it between slices of work,
     /// with no lock held.
-    pub fn let_others_in(&self) {
+    pub fn yield_to_waiters(&self) {
         assert_without_tree();
-        self.waiters.let_in();
+        self.waiters.yield_to_waiters();
     }
 
     /// Registers the current thread to be unparked when the core has deferred work. It must then
@@ -289,7 +289,7 @@ impl Dispatcher {
     pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs = inputs.into_iter();
         while self.handle_slice(now, &mut inputs) {
-            self.let_others_in();
+            self.yield_to_waiters();
         }
     }
 
@@ -393,7 +393,7 @@ impl Dispatcher {
     /// Applies the committed transactions, and passes replies and events to the fronts.
     fn apply(&self, mut now: Now, is_reactor: bool) {
         while self.apply_slice(now, is_reactor) {
-            self.let_others_in();
+            self.yield_to_waiters();
             now = clock::later(now);
         }
     }
@@ -421,7 +421,7 @@ impl Dispatcher {
             recorder,
             paths,
             written,
-            ways: (0, 0),
+            delays: (0, 0),
             now_ms: now.wall_ms,
             replayed_through: services.health.replayed_through(),
             latency: match status {
@@ -429,7 +429,7 @@ impl Dispatcher {
                 _ if status.leads_ensemble() => Some(Summary::QuorumAckLatency),
                 _ => Some(Summary::CommitPropagationLatency),
             },
-            shortest_way_ms: None,
+            min_delay_ms: None,
             deleted_ephemerals: services.audit.is_some().then(Vec::new),
         };
         let effects = apply(
@@ -441,9 +441,8 @@ impl Dispatcher {
             &mut meter,
         );
         meter.finish();
-        let way_ms = meter
-            .shortest_way_ms
-            .filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
+        let way_ms =
+            meter.min_delay_ms.filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
         if let Some(round) = round {
             round.end(recorder, clock::now_ms());
         }
@@ -454,7 +453,7 @@ impl Dispatcher {
         drop(tree);
         commits.clear();
         if let Some(way_ms) = way_ms {
-            services.health.transaction_came(now.mono_ms, way_ms);
+            services.health.record_propagation_delay(now.mono_ms, way_ms);
         }
         services.note_paths(now, paths);
         drop(application);
@@ -601,7 +600,7 @@ impl Host for Dispatcher {
 
     fn next_timer_ms(&self) -> Option<u64> {
         // The `QuorumPeer` thread calls this once per iteration, before it polls.
-        self.hearing.peers_begin_round(clock::now_ms());
+        self.watermarks.peers_begin_round(clock::now_ms());
         self.core().next_timer_ms()
     }
 

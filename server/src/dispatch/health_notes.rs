@@ -52,7 +52,7 @@ pub struct HealthObservations {
     leader_heard_ms: AtomicU64,
     /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
-    file_damage: Mutex<Option<FileCorruption>>,
+    file_corruption: Mutex<Option<FileCorruption>>,
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
@@ -101,7 +101,7 @@ impl HealthObservations {
             contacts: Mutex::default(),
             leader_heard_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
-            file_damage: Mutex::default(),
+            file_corruption: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
             clock: Mutex::default(),
@@ -142,12 +142,12 @@ impl HealthObservations {
         noted(&self.disk_full_since_ms)
     }
 
-    pub fn file_damage(&self) -> Option<FileCorruption> {
-        unpoisoned(self.file_damage.lock()).clone()
+    pub fn file_corruption(&self) -> Option<FileCorruption> {
+        unpoisoned(self.file_corruption.lock()).clone()
     }
 
     pub fn set_file_damage(&self, damage: FileCorruption) {
-        *unpoisoned(self.file_damage.lock()) = Some(damage);
+        *unpoisoned(self.file_corruption.lock()) = Some(damage);
     }
 
     pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {
@@ -193,7 +193,7 @@ impl HealthObservations {
         let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
         self.replayed_through.store(through, Ordering::Relaxed);
         // The next leader has another clock.
-        unpoisoned(self.clock.lock()).forget_ways();
+        unpoisoned(self.clock.lock()).reset_delays();
         if is_serving {
             self.leader_found(peer.epoch(), peer.counts().last_cause, now_ms);
         }
@@ -295,7 +295,7 @@ impl HealthObservations {
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
     /// backlog only increases it, so small and negative values are always valid samples.
-    pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
+    pub fn record_propagation_delay(&self, now_ms: u64, way_ms: i64) {
         if way_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
         }
@@ -307,7 +307,7 @@ impl HealthObservations {
 }
 
 impl ClockLog {
-    fn forget_ways(&mut self) {
+    fn reset_delays(&mut self) {
         (self.present_ms, self.before_ms) = (None, None);
     }
 
@@ -329,7 +329,7 @@ impl ClockLog {
         if jump_ms.abs() >= MIN_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
             // These delays were measured before the jump.
-            self.forget_ways();
+            self.reset_delays();
         }
         ClockFacts {
             jump: self.jump,
@@ -369,12 +369,12 @@ mod tests {
         let monitor = HealthObservations::new(START.mono_ms, true);
         let ahead = |ms| unpoisoned(monitor.clock.lock()).facts(later(ms, 0)).ahead_ms;
         assert_eq!(ahead(0), None);
-        monitor.transaction_came(START.mono_ms + 1, 700);
-        monitor.transaction_came(START.mono_ms + 2, -30);
-        monitor.transaction_came(START.mono_ms + 3, 500);
+        monitor.record_propagation_delay(START.mono_ms + 1, 700);
+        monitor.record_propagation_delay(START.mono_ms + 2, -30);
+        monitor.record_propagation_delay(START.mono_ms + 3, 500);
         assert_eq!(ahead(59_000), Some(-30));
         assert_eq!(ahead(61_000), Some(-30));
-        monitor.transaction_came(START.mono_ms + 62_000, 400);
+        monitor.record_propagation_delay(START.mono_ms + 62_000, 400);
         assert_eq!(ahead(122_000), Some(400));
         assert_eq!(ahead(400_000), None);
     }
@@ -410,7 +410,7 @@ mod tests {
                 monitor.hear(START.mono_ms, &inputs);
             }
             monitor.hear(START.mono_ms + at_ms, &inputs);
-            monitor.transaction_came(START.mono_ms + at_ms, 15_000);
+            monitor.record_propagation_delay(START.mono_ms + at_ms, 15_000);
             assert_eq!(monitor.clock(later(at_ms, 0)).ahead_ms, ahead_ms);
         }
     }

@@ -27,23 +27,23 @@ pub enum RequestedRole {
 
 /// Requests a leadership transfer unless this server already has that role. Returns false if none
 /// is possible, for example because the other servers run ZooKeeper.
-pub fn ask(dispatcher: &Dispatcher, wish: RequestedRole) -> bool {
+pub fn ask(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
     let to = {
         let core = dispatcher.core();
         let peer = core.peer();
         if dispatcher.links.is_none() || !peer.is_serving() {
             return false;
         }
-        if (wish == RequestedRole::Lead) == (peer.role() == Role::Leading) {
+        if (requested == RequestedRole::Lead) == (peer.role() == Role::Leading) {
             return true;
         }
-        let to = (wish == RequestedRole::Lead).then(|| peer.me());
+        let to = (requested == RequestedRole::Lead).then(|| peer.me());
         if !peer.may_hand_over(to) {
             return false;
         }
         to
     };
-    let direction = if wish == RequestedRole::Lead { "to" } else { "away from" };
+    let direction = if requested == RequestedRole::Lead { "to" } else { "away from" };
     info!("Requesting a leadership transfer {direction} this server");
     dispatcher
         .handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub trait RunningReactor: Send + Sync {
     /// Handles the items of the inbox on the calling thread. Returns false if the reactor has to
     /// be woken for them.
-    fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
+    fn reply_directly(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
 
     /// Requests a rebind of the client port. Returns false if the reactor's queue is full.
     fn move_port(&self, address: SocketAddr) -> bool;
@@ -64,7 +64,7 @@ impl ReactorHandle {
         if services.audit.is_some() {
             front.enable_audit();
         }
-        front.speak(services.dialect.clone());
+        front.set_dialect(services.dialect.clone());
         front.use_clock(clock::now_us);
         if let Some(latency_ms) = services.config.operator.slow_request_ms {
             front.note_slower_than(latency_ms.into());
@@ -98,8 +98,11 @@ impl ReactorHandle {
     /// Gets new inbox items processed. If the reactor is asleep and they are at most `max_replies`
     /// replies, this thread sends them; otherwise the reactor does.
     pub fn serve_or_wake(&self, now: Now, max_replies: usize) {
-        let stand_in = |reactor: Arc<dyn RunningReactor>| reactor.stand_in(now, self, max_replies);
-        if self.wakeup.is_asleep() && (max_replies == 0 || !self.reactor().is_some_and(stand_in)) {
+        let reply_directly =
+            |reactor: Arc<dyn RunningReactor>| reactor.reply_directly(now, self, max_replies);
+        if self.wakeup.is_asleep()
+            && (max_replies == 0 || !self.reactor().is_some_and(reply_directly))
+        {
             self.wakeup.wake();
         }
     }

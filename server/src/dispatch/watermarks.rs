@@ -53,7 +53,7 @@ impl InputWatermarks {
     /// Records that a reactor has finished the turn that began at this time. `is_full`: its poll
     /// may have had more events than the turn took.
     #[inline]
-    pub fn reactor_has_heard(&self, reactor: usize, began_ms: u64, is_full: bool) {
+    pub fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
         let heard = &self.reactors[reactor];
         if !is_full {
             heard.through_ms.store(began_ms, Ordering::Release);
@@ -82,22 +82,22 @@ mod tests {
 
     #[test]
     fn the_slowest_thread_decides_unless_it_is_stuck() {
-        let hearing = InputWatermarks::new(2, true, 100);
-        hearing.reactor_has_heard(0, 300, false);
-        hearing.reactor_has_heard(1, 200, false);
-        hearing.peers_begin_round(400);
-        assert_eq!(hearing.through_ms(500), 100, "the round of the peers is not finished");
-        hearing.peers_begin_round(450);
-        assert_eq!(hearing.through_ms(500), 200);
-        assert_eq!(hearing.through_ms(1000 + MAX_DELAY_MS), 1000);
+        let watermarks = InputWatermarks::new(2, true, 100);
+        watermarks.finish_reactor_turn(0, 300, false);
+        watermarks.finish_reactor_turn(1, 200, false);
+        watermarks.peers_begin_round(400);
+        assert_eq!(watermarks.through_ms(500), 100, "the round of the peers is not finished");
+        watermarks.peers_begin_round(450);
+        assert_eq!(watermarks.through_ms(500), 200);
+        assert_eq!(watermarks.through_ms(1000 + MAX_DELAY_MS), 1000);
     }
 
     #[test]
     fn a_reactor_with_full_batches_is_heard_later() {
-        let hearing = InputWatermarks::new(1, false, 100);
-        (0..FULL_TURNS).for_each(|turn| hearing.reactor_has_heard(0, 200 + turn, true));
-        assert_eq!(hearing.through_ms(500), 100);
-        hearing.reactor_has_heard(0, 300, true);
-        assert_eq!(hearing.through_ms(500), 200);
+        let watermarks = InputWatermarks::new(1, false, 100);
+        (0..FULL_TURNS).for_each(|turn| watermarks.finish_reactor_turn(0, 200 + turn, true));
+        assert_eq!(watermarks.through_ms(500), 100);
+        watermarks.finish_reactor_turn(0, 300, true);
+        assert_eq!(watermarks.through_ms(500), 200);
     }
 }

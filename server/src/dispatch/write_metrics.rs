@@ -142,7 +142,8 @@ impl PreparationRecorder {
             let before = std::mem::replace(&mut self.peer_before, after);
             record_peer(&self.recorder, &before, &after);
             for _ in before.diffs..after.diffs {
-                self.recorder.observe(Summary::InflightDiffCount, being_synchronised(core.peer()));
+                self.recorder
+                    .observe(Summary::InflightDiffCount, syncing_learner_count(core.peer()));
             }
         }
     }
@@ -176,7 +177,7 @@ impl PreparationRecorder {
 }
 
 /// Returns the number of learners that are being synchronised.
-pub fn being_synchronised(peer: &Peer) -> i64 {
+pub fn syncing_learner_count(peer: &Peer) -> i64 {
     peer.learners().iter().filter(|learner| !learner.is_synced).count() as i64
 }
 
@@ -236,7 +237,7 @@ pub struct ApplyMeter<'a> {
     /// Bytes of the writes.
     pub written: &'a mut NamespaceLog,
     /// The latest propagation delay, and how many consecutive transactions had it.
-    pub ways: (i64, u64),
+    pub delays: (i64, u64),
     /// Unix time.
     pub now_ms: i64,
     /// The transactions up to here are replayed history, whose age is no latency.
@@ -244,7 +245,7 @@ pub struct ApplyMeter<'a> {
     /// The role-specific metric that also records the propagation delay.
     pub latency: Option<Summary>,
     /// The minimum propagation delay, which clock skew can make negative.
-    pub shortest_way_ms: Option<i64>,
+    pub min_delay_ms: Option<i64>,
     /// Deleted ephemeral nodes, if there is an audit log.
     pub deleted_ephemerals: Option<Vec<(SessionId, String)>>,
 }
@@ -252,15 +253,15 @@ pub struct ApplyMeter<'a> {
 impl ApplyMeter<'_> {
     /// Records what was collected in the batch.
     pub fn finish(&mut self) {
-        self.record_ways();
+        self.record_delays();
         let recorder = self.recorder;
         self.written.drain(|name, bytes, times| {
             recorder.observe_times_for(SummarySet::WritePerNamespace, name, bytes as i64, times)
         });
     }
 
-    fn record_ways(&mut self) {
-        let (way_ms, times) = self.ways;
+    fn record_delays(&mut self) {
+        let (way_ms, times) = self.delays;
         // Skips transactions from the future: a clock was set back.
         if way_ms >= 0 {
             let recorder = self.recorder.batch();
@@ -295,15 +296,15 @@ impl Meter for ApplyMeter<'_> {
             return;
         }
         let way_ms = self.now_ms.saturating_sub(time_ms);
-        self.shortest_way_ms =
-            Some(self.shortest_way_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
-        if way_ms != self.ways.0 {
-            if self.ways.1 > 0 {
-                self.record_ways();
+        self.min_delay_ms =
+            Some(self.min_delay_ms.map_or(way_ms, |shortest_ms| shortest_ms.min(way_ms)));
+        if way_ms != self.delays.0 {
+            if self.delays.1 > 0 {
+                self.record_delays();
             }
-            self.ways = (way_ms, 0);
+            self.delays = (way_ms, 0);
         }
-        self.ways.1 += 1;
+        self.delays.1 += 1;
     }
 
     fn ephemeral_gone(&mut self, session: SessionId, path: &str) {

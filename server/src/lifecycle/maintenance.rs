@@ -96,7 +96,7 @@ impl Maintenance {
             log_lag::resign_if_behind(&dispatcher);
             self.health.look(&dispatcher, now.mono_ms);
             services.health.awake.fall_asleep();
-            dispatcher.let_others_in();
+            dispatcher.yield_to_waiters();
             if sleep_ms > 0 && !is_reaping && !is_trimming {
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
             }
@@ -109,7 +109,7 @@ impl Maintenance {
     /// thread may sleep.
     fn tick(&self, now: Now) -> u64 {
         let dispatcher = &*self.dispatcher;
-        let heard_ms = dispatcher.hearing.through_ms(now.mono_ms);
+        let heard_ms = dispatcher.watermarks.through_ms(now.mono_ms);
         let (work_ms, deadline_ms) = {
             let mut core = dispatcher.core();
             dispatcher.services.health.watch_writes(&core, now.mono_ms);

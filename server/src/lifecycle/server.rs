@@ -12,7 +12,7 @@ use crate::disk::recovery::{self, Recovered};
 use crate::disk::restore::{self, RestoreRequest};
 use crate::disk::session_notes;
 use crate::disk::snapshots::SnapshotRequests;
-use crate::disk::transaction_writer::{Replayed, TransactionWriter, prepare_space};
+use crate::disk::transaction_writer::{Replayed, TransactionWriter, preallocate};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::leadership_transfer;
 use crate::dispatch::reactor_handle::ReactorHandle;
@@ -239,7 +239,7 @@ impl Opened {
             now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
         );
         let metrics = Metrics::new();
-        let (scheme_options, book) = sasl::scheme_options_with_book(&config, &metrics)?;
+        let (scheme_options, book) = sasl::scheme_options_with_registry(&config, &metrics)?;
         let schemes = Schemes::new(&scheme_options).map_err(|error| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: error.to_string(),
@@ -342,7 +342,7 @@ impl Opened {
         let (reactors, polls) = open_reactors(&services, now)?;
         if services.config.ensemble.is_some() {
             reactors.iter().for_each(|reactor| {
-                unpoisoned(reactor.front.lock()).obey(core.peer().vitals().lease())
+                unpoisoned(reactor.front.lock()).set_lease(core.peer().leases().lease())
             });
         }
         let installed = heritage.map(|(heritage, tail)| {
@@ -371,7 +371,7 @@ impl Opened {
         thread_dump::watch(&dispatcher);
         let (snapshots, files) = start_helpers(&mut threads, &dispatcher)?;
         let (zeros, zero_work) = mpsc::sync_channel(1);
-        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || prepare_space(zero_work))?;
+        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || preallocate(zero_work))?;
         let writer = TransactionWriter {
             dispatcher: dispatcher.clone(),
             ledger,

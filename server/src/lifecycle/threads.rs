@@ -120,7 +120,7 @@ fn start_session_notes(
     let queue = dispatcher.services.session_notes.clone();
     let taker = Arc::new(SessionRecorder(queue.clone()));
     for reactor in &dispatcher.reactors {
-        unpoisoned(reactor.front.lock()).set_witness(taker.clone());
+        unpoisoned(reactor.front.lock()).set_session_listener(taker.clone());
     }
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);
@@ -160,7 +160,7 @@ pub fn start_reactors(
     let config = &dispatcher.services.config;
     // Limits count for each port, as in ZooKeeper.
     let handshakes =
-        helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.most_of_address());
+        helpers.handshakes.as_ref().map_or(0, |handshakes| handshakes.max_per_address());
     let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
     let mut ports =
         Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
@@ -193,9 +193,9 @@ pub fn start_peers(
     let (tick_ms, longest) =
         (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
     let wakeup = sockets.links().wakeup.clone();
-    let vitals = dispatcher.core().peer().vitals().clone();
+    let leases = dispatcher.core().peer().leases().clone();
     let (peers, beats) =
-        Peers::new(dispatcher.clone(), sockets, vitals, dispatcher.services.store.clone(), longest);
+        Peers::new(dispatcher.clone(), sockets, leases, dispatcher.services.store.clone(), longest);
     let election = beats.election.wakeup.clone();
     threads.spawn_until(
         ShutdownStage::Peers,

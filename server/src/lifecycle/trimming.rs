@@ -19,7 +19,7 @@ const PAUSES_PER_TRIM: u64 = 20;
 
 pub struct Trimmer {
     was_serving: bool,
-    next_look_ms: u64,
+    next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
     peak_bytes: Option<u64>,
     shrinking: Option<Shrinking>,
@@ -32,7 +32,7 @@ impl Trimmer {
     pub fn new() -> Self {
         Self {
             was_serving: false,
-            next_look_ms: 0,
+            next_check_ms: 0,
             peak_bytes: Some(0),
             shrinking: None,
             awaits_snapshot: false,
@@ -44,7 +44,7 @@ impl Trimmer {
         let is_serving = dispatcher.services.status.get().is_serving();
         if !std::mem::replace(&mut self.was_serving, is_serving) && is_serving {
             // The transactions of a replay or a synchronisation are applied by then.
-            (self.peak_bytes, self.next_look_ms) = (None, now_ms + INTERVAL_MS);
+            (self.peak_bytes, self.next_check_ms) = (None, now_ms + INTERVAL_MS);
         }
         if let Some(step) = self.shrinking {
             self.shrinking = dispatcher.tree_for_writing().shrink(step);
@@ -59,12 +59,12 @@ impl Trimmer {
         };
         if self.awaits_snapshot && !has_view {
             self.awaits_snapshot = false;
-            (self.peak_bytes, self.next_look_ms) =
-                (None, self.next_look_ms.max(now_ms + INTERVAL_MS));
+            (self.peak_bytes, self.next_check_ms) =
+                (None, self.next_check_ms.max(now_ms + INTERVAL_MS));
         }
         self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
-        if now_ms >= self.next_look_ms {
-            self.next_look_ms = now_ms + INTERVAL_MS;
+        if now_ms >= self.next_check_ms {
+            self.next_check_ms = now_ms + INTERVAL_MS;
             let has_lost = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
             if self.peak_bytes.is_none_or(has_lost) {
                 (self.peak_bytes, self.shrinking) = (Some(bytes), Some(Shrinking::FIRST));
@@ -79,7 +79,7 @@ impl Trimmer {
         let begun_ms = clock::now_ms();
         oxkeeper_kernel::return_freed_memory();
         let now_ms = clock::now_ms();
-        self.next_look_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
+        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
     }
 }
 

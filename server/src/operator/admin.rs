@@ -366,7 +366,7 @@ const RESTORE_BY_HAND: &str = "A running ensemble member cannot be restored. Sto
                                on each, then start them (docs/operate/backup.md)";
 
 impl Handler for AdminServer {
-    fn takes_plain(&self) {
+    fn note_plaintext(&self) {
         if let Some(attached) = self.attached() {
             attached
                 .services
@@ -564,21 +564,21 @@ impl AdminServer {
             if !moves.allow(Instant::now()) {
                 return Err((429, "too many leadership transfers: try again in 10 s"));
             }
-            let wish = if attached.dispatcher.leads() {
+            let requested = if attached.dispatcher.leads() {
                 RequestedRole::Follow
             } else {
                 RequestedRole::Lead
             };
             info!("Leadership transfer requested by {}", request.peer);
-            if !leadership_transfer::ask(&attached.dispatcher, wish) {
-                moves.take_back();
+            if !leadership_transfer::ask(&attached.dispatcher, requested) {
+                moves.refund();
                 return Err((
                     409,
                     "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
                      or an Oxkeeper version without leadership transfer",
                 ));
             }
-            Ok(if wish == RequestedRole::Lead { "this server" } else { "another server" })
+            Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
         };
         answer(
             operate(attached, request, "moveLeader", change).map(|leader| LeaderMoved { leader }),
@@ -688,7 +688,7 @@ impl Attached {
             history,
             largest: Default::default(),
             on_call,
-            searches: Throttle::of_elapsed_time(),
+            searches: Throttle::by_elapsed_time(),
             barriers: Default::default(),
             tasks,
             snapshots,

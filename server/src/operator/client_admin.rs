@@ -84,18 +84,18 @@ impl ClientAdmin {
             tasks: tasks.clone(),
             views: Views::new(dispatcher.clone()),
             members: sockets.map(PeerSockets::members),
-            gate: Throttle::of_processor_time(),
-            answers: Throttle::of_processor_time(),
+            gate: Throttle::by_cpu_time(),
+            answers: Throttle::by_cpu_time(),
             endings: end_session::Endings::default(),
         });
         let inquiries = this.spawn(threads, "Inquiries", cli_requests::answer)?;
         for reactor in &dispatcher.reactors {
-            unpoisoned(reactor.front.lock()).take_inquiries(desk(inquiries.clone()));
+            unpoisoned(reactor.front.lock()).set_admin_handler(enqueuer(inquiries.clone()));
         }
         // Other members are answered by a thread that never waits for them. Otherwise two members
         // that ask at the same moment would wait for each other.
         if let Some(members) = &this.members {
-            members.take_questions(desk(this.spawn(
+            members.take_questions(enqueuer(this.spawn(
                 threads,
                 "Answers",
                 handlers::answer_member,
@@ -139,7 +139,7 @@ impl ClientAdmin {
 
     /// Returns whether the other serving voters would lose their quorum without this server. False
     /// for a sole voter.
-    pub fn does_quorum_need_me(&self) -> bool {
+    pub fn is_needed_for_quorum(&self) -> bool {
         let Some(members) = &self.members else { return false };
         let (me, quorum) = {
             let core = self.dispatcher.core();
@@ -166,7 +166,7 @@ impl ClientAdmin {
     }
 }
 
-fn desk<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> bool + Send> {
+fn enqueuer<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> bool + Send> {
     Box::new(move |item| queue.try_send(Some(item)).is_ok())
 }
 

@@ -112,13 +112,15 @@ impl FourLetterCommands {
 
     /// Handles ClickHouse Keeper's leadership transfer commands, `rqld` and `ydld`.
     fn move_leader(&self, command: Command) -> Option<String> {
-        let (wish, request) = match command {
+        let (requested, request) = match command {
             Command::Rqld => (RequestedRole::Lead, "leadership request"),
             Command::Ydld => (RequestedRole::Follow, "yield leadership request"),
             _ => return None,
         };
-        let is_sent =
-            self.views.is_serving().then(|| leadership_transfer::ask(&self.dispatcher, wish))?;
+        let is_sent = self
+            .views
+            .is_serving()
+            .then(|| leadership_transfer::ask(&self.dispatcher, requested))?;
         Some(if is_sent {
             format!("Sent {request} to leader.")
         } else {

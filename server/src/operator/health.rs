@@ -62,7 +62,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         longest_turn_ms: longest_turn_ms(dispatcher),
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),
-        file_damage: notes.file_damage(),
+        file_corruption: notes.file_corruption(),
         is_log_held: dispatcher.services.log_gate.is_held(),
         write_waits_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),
@@ -90,7 +90,7 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher) -> u64 {
 }
 
 /// Describes the last election for the log and the console: leader, duration and cause.
-pub fn story_of_election(leader: Sid, counts: &PeerCounts) -> String {
+pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
     let cause = match counts.last_cause {
         ElectionCause::Start => "this server was started",
         ElectionCause::LinkLost => "the connection to the leader was lost",
@@ -143,7 +143,7 @@ impl HealthWatch {
             info!(
                 "{role} - LEADER ELECTION TOOK - {} MS; {}",
                 counts.last_election_ms,
-                story_of_election(leader, &counts)
+                describe_election(leader, &counts)
             );
         }
     }

@@ -100,7 +100,7 @@ pub fn disks(config: &ServerConfig) -> Vec<(PathBuf, Disk)> {
 pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
     let services = &*dispatcher.services;
     let mut usages = of_resources(services.health.limits.resources());
-    let mut sessions: Vec<_> = dispatcher.core().crowded_sessions().collect();
+    let mut sessions: Vec<_> = dispatcher.core().sessions_near_ephemeral_limit().collect();
     sessions.sort_by_key(|(_, used, _)| std::cmp::Reverse(*used));
     usages.extend(sessions.into_iter().take(MAX_NAMED).map(|(session, used, most)| Usage {
         limit: Limit::Ephemerals,

@@ -129,7 +129,7 @@ fn connect(
         admission: ConnectionLimits::new(0, 0)
             .admit(peer.ip())
             .map_err(|_| io::Error::other("too many connections"))?,
-        limits_later: None,
+        limits_after_handshake: None,
         is_by_secure_port: false,
         identities,
     };

@@ -274,7 +274,7 @@ impl Views {
             )
         };
         let open_files = resources::descriptors().map_or(0, |share| share.used as i64);
-        let most_files = most_files();
+        let max_open_files = max_open_files();
         let tree = dispatcher.tree();
         let mut gauges = GaugeValues::default();
         gauges
@@ -288,7 +288,7 @@ impl Views {
             .set(Gauge::GlobalSessions, tree.session_count() as i64)
             .set(Gauge::LocalSessions, local_sessions as i64)
             .set(Gauge::OpenFileDescriptorCount, open_files)
-            .set(Gauge::MaxFileDescriptorCount, most_files)
+            .set(Gauge::MaxFileDescriptorCount, max_open_files)
             .set(
                 Gauge::OutstandingTlsHandshake,
                 services.tls_handshakes.load(Ordering::Relaxed) as i64,
@@ -368,7 +368,7 @@ impl Views {
     }
 }
 
-fn most_files() -> i64 {
+fn max_open_files() -> i64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
         .map_or(i64::MAX, |n| n as i64)

@@ -49,7 +49,7 @@ impl Connection {
             stream.socket().limit_backoff()?;
         }
         if let Some(limit) = options.acknowledge_within {
-            stream.socket().set_patience(limit)?;
+            stream.socket().set_user_timeout(limit)?;
         }
         stream.register(registry, token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self { stream, address, token })

@@ -14,7 +14,7 @@ pub(super) mod rpc_frame;
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
 use super::handshakes::{Finished, Handshakes, Port};
-use super::listen::{ListenEvent, ListenOptions, Listeners, note_replaced_stranger};
+use super::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused};
 use bytes::Bytes;
@@ -112,7 +112,7 @@ pub struct ElectionLinks {
     /// Connections with more to read than one turn allows.
     unfinished: BTreeSet<Token>,
     /// [`MAX_NON_MEMBERS`], or fewer if descriptors were scarce at the last accept.
-    most_guests: usize,
+    max_non_members: usize,
     /// Number for the next observer that has none.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
@@ -199,9 +199,9 @@ impl ElectionLinks {
         };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
-            most_attempts: ensemble.options.election_port_bind_retry,
+            max_attempts: ensemble.options.election_port_bind_retry,
             is_one_enough: false,
-            most_strangers: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
+            max_unidentified: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
             socket,
         };
         let mut links = Self {
@@ -223,7 +223,7 @@ impl ElectionLinks {
             listeners: Listeners::new(listen, Tokens::of_range(1)),
             handshakes: None,
             unfinished: BTreeSet::new(),
-            most_guests: MAX_NON_MEMBERS,
+            max_non_members: MAX_NON_MEMBERS,
             next_anonymous: -1,
             received: VecDeque::new(),
             beats: Vec::new(),
@@ -439,7 +439,7 @@ impl ElectionLinks {
             guests.sort_by_key(|sid| {
                 self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
             });
-            guests.truncate((guests.len() + 1).saturating_sub(self.most_guests));
+            guests.truncate((guests.len() + 1).saturating_sub(self.max_non_members));
             guests.into_iter().for_each(|oldest| self.forget(registry, oldest));
         }
         self.remotes.entry(sid).or_default()
@@ -579,7 +579,7 @@ impl ElectionLinks {
             // twice the length of an outage, and never if a firewall has dropped its state. A new
             // connection is faster. Should the option fail, the connection only recovers later.
             if let Some(limit) = self.retransmit_limit {
-                let _ = link.connection.stream.socket().set_patience(limit);
+                let _ = link.connection.stream.socket().set_user_timeout(limit);
             }
             debug!("Server {sid} is connected, at {}", link.connection.address);
         }
@@ -618,13 +618,13 @@ impl ElectionLinks {
 
     fn accept(&mut self, registry: &Registry, now_ms: u64) {
         for (connection, supply) in self.listeners.accept(registry, now_ms) {
-            self.most_guests = supply.most_strangers(MAX_NON_MEMBERS);
+            self.max_non_members = supply.max_unidentified(MAX_NON_MEMBERS);
             debug!("Received connection request from {}", connection.address);
             if let Some(handshakes) = &mut self.handshakes {
                 handshakes.accept(registry, connection, supply, now_ms);
                 continue;
             }
-            self.limit_unidentified(registry, supply.most_strangers(MAX_UNIDENTIFIED));
+            self.limit_unidentified(registry, supply.max_unidentified(MAX_UNIDENTIFIED));
             let (token, deadline_ms) =
                 (connection.token, now_ms.saturating_add(self.opening_limit_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
@@ -688,7 +688,7 @@ impl ElectionLinks {
             .map(|(token, link)| (*token, link.connection.address))
             .collect();
         for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
-            note_replaced_stranger(*address);
+            warn_evicted(*address);
             self.drop_link(registry, *token);
         }
     }

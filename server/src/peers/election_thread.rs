@@ -55,7 +55,7 @@ pub struct ElectionThread {
     pub host: Arc<dyn Host>,
     pub poll: Poll,
     pub election: Arc<SharedElection>,
-    pub vitals: Arc<Leases>,
+    pub leases: Arc<Leases>,
     /// Wakes the peer thread.
     pub peers: Arc<Wakeup>,
 }
@@ -78,11 +78,11 @@ impl ElectionThread {
             let answers = links
                 .take_beats()
                 .into_iter()
-                .filter_map(|(from, beat)| self.vitals.hear(now_ms, from, beat));
-            for beat in answers.chain(self.vitals.tick(now_ms)) {
+                .filter_map(|(from, beat)| self.leases.hear(now_ms, from, beat));
+            for beat in answers.chain(self.leases.tick(now_ms)) {
                 links.send_beat(registry, &beat, now_ms);
             }
-            links.take_refusing().into_iter().for_each(|sid| self.vitals.refused(now_ms, sid));
+            links.take_refusing().into_iter().for_each(|sid| self.leases.refused(now_ms, sid));
             self.election.questions.hear(&mut links, registry, now_ms);
             let has_news = links.has_news();
             drop(links);
@@ -98,7 +98,7 @@ impl ElectionThread {
         let may_sleep = self.election.wakeup.fall_asleep(|| {
             let links = self.election.lock();
             let next_ms =
-                links.next_timer_ms().unwrap_or(u64::MAX).min(self.vitals.next_timer_ms());
+                links.next_timer_ms().unwrap_or(u64::MAX).min(self.leases.next_timer_ms());
             wait_ms = next_ms.saturating_sub(self.host.now().mono_ms);
             wait_ms == 0 || links.has_finished_handshakes() || self.host.is_stopping()
         });

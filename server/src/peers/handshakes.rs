@@ -6,7 +6,7 @@
 
 use super::connection::Connection;
 use super::dial::Dialled;
-use super::listen::note_replaced_stranger;
+use super::listen::warn_evicted;
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused, Stages, Stop};
 use oxkeeper_net::mio::Registry;
@@ -61,7 +61,7 @@ pub struct Handshakes<K> {
     running: BTreeMap<u64, Running<K>>,
     waiting: VecDeque<Connection>,
     /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
-    most_accepted: usize,
+    max_accepted: usize,
     /// Handshakes that could not begin.
     refused: Vec<Finished<K>>,
     next_number: u64,
@@ -104,7 +104,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             reports: Queue::new(usize::MAX, wakeup),
             running: BTreeMap::new(),
             waiting: VecDeque::new(),
-            most_accepted: MAX_ACCEPTED,
+            max_accepted: MAX_ACCEPTED,
             refused: Vec::new(),
             next_number: 0,
         }
@@ -170,15 +170,15 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let descriptors =
-            supply.most_strangers(MAX_ACCEPTED * DESCRIPTORS_OF_RUNNING + MAX_WAITING);
-        self.most_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MAX_ACCEPTED);
+            supply.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_OF_RUNNING + MAX_WAITING);
+        self.max_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MAX_ACCEPTED);
         // Two at least, so that a server that has spoken outlasts silent newcomers.
         let most_waiting =
-            descriptors.saturating_sub(self.most_accepted * DESCRIPTORS_OF_RUNNING).max(2);
+            descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_OF_RUNNING).max(2);
         while self.waiting.len() >= most_waiting {
             let silent = self.waiting.iter().position(|waiting| !has_spoken(waiting));
             if let Some(replaced) = self.waiting.remove(silent.unwrap_or(0)) {
-                note_replaced_stranger(replaced.address);
+                warn_evicted(replaced.address);
             }
         }
         self.waiting.push_back(connection.suspend(registry));
@@ -259,7 +259,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                 .values()
                 .filter(|running| running.dialled.is_none() && running.stop.is_some())
                 .count();
-            if running >= self.most_accepted
+            if running >= self.max_accepted
                 && let Some((oldest, begun_ms)) = self.oldest_accepted()
             {
                 if begun_ms + SLOW_MS > now_ms {

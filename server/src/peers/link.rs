@@ -199,7 +199,7 @@ impl Link {
 
     /// Whether the learner understands PROGRESS.
     pub fn can_report_progress(&self) -> bool {
-        self.learner.get().is_some_and(|learner| learner.takes_probes)
+        self.learner.get().is_some_and(|learner| learner.supports_probes)
     }
 
     pub fn with_stream<T>(&self, f: impl FnOnce(&mut Transport) -> T) -> T {

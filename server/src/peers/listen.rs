@@ -21,12 +21,12 @@ pub struct ListenOptions {
     /// Pause between attempts to bind.
     pub retry_ms: u64,
     /// Attempts to bind one address; 0: no limit.
-    pub most_attempts: u32,
+    pub max_attempts: u32,
     /// Whether an address that cannot be bound is left alone while another one is bound.
     pub is_one_enough: bool,
     /// The limit on unidentified connections while file descriptors are plentiful. One iteration
     /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
-    pub most_strangers: usize,
+    pub max_unidentified: usize,
     pub socket: SocketOptions,
 }
 
@@ -37,7 +37,7 @@ pub enum ListenEvent {
 }
 
 /// Warns that an unidentified connection was evicted by a new one.
-pub fn note_replaced_stranger(address: SocketAddr) {
+pub fn warn_evicted(address: SocketAddr) {
     static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
     if let Some(more) = REPLACED.allow() {
         warn!(
@@ -205,7 +205,7 @@ impl Listeners {
                     Ok(Some((stream, address))) => {
                         let supply = DescriptorSupply::at(&stream);
                         count += 1;
-                        most = most.min(supply.most_strangers(self.options.most_strangers) / 4);
+                        most = most.min(supply.max_unidentified(self.options.max_unidentified) / 4);
                         match Connection::register(
                             registry,
                             stream.into(),
@@ -265,7 +265,7 @@ impl Listeners {
             Err(error) => {
                 port.failures += 1;
                 let is_last =
-                    self.options.most_attempts > 0 && port.failures >= self.options.most_attempts;
+                    self.options.max_attempts > 0 && port.failures >= self.options.max_attempts;
                 port.state = if is_last {
                     PortState::GivenUp
                 } else {

@@ -137,7 +137,7 @@ pub struct Peers {
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
     /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
-    most_unidentified: usize,
+    max_unidentified: usize,
     /// The number of the next learner's link.
     next_link: u64,
     oracle: Oracle,
@@ -160,7 +160,7 @@ impl Peers {
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
-        vitals: Arc<Leases>,
+        leases: Arc<Leases>,
         store: Arc<Mutex<Store>>,
         longest_transaction: usize,
     ) -> (Self, ElectionThread) {
@@ -169,7 +169,7 @@ impl Peers {
             host: host.clone(),
             poll: election_poll,
             election: election.clone(),
-            vitals,
+            leases,
             peers: links.wakeup.clone(),
         };
         let handshakes = security.map(|security| {
@@ -188,9 +188,9 @@ impl Peers {
             DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
-            most_attempts: 0,
+            max_attempts: 0,
             is_one_enough: true,
-            most_strangers: MAX_UNIDENTIFIED,
+            max_unidentified: MAX_UNIDENTIFIED,
             socket,
         };
         let peers = Self {
@@ -203,7 +203,7 @@ impl Peers {
             readers: Readers::new(links.clone(), store, longest_transaction),
             links,
             ensemble,
-            most_unidentified: MAX_UNIDENTIFIED,
+            max_unidentified: MAX_UNIDENTIFIED,
             next_link: 1,
             oracle: Oracle::default(),
             tasks: Vec::new(),
@@ -423,7 +423,7 @@ impl Peers {
         }
         for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
             static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
-            self.most_unidentified = supply.most_strangers(MAX_UNIDENTIFIED);
+            self.max_unidentified = supply.max_unidentified(MAX_UNIDENTIFIED);
             // Links that claim to be learners could otherwise take the descriptors for files. The
             // configured members always have room, each also while its last link is still open.
             let of_members =
@@ -458,7 +458,7 @@ impl Peers {
     fn new_link(&mut self) -> LinkId {
         self.readers.limit_unidentified(
             self.poll.registry(),
-            self.most_unidentified,
+            self.max_unidentified,
             &mut self.inputs,
         );
         let id = LinkId(self.next_link);

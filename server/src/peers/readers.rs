@@ -3,7 +3,7 @@
 use super::Host;
 use super::link::Link;
 use super::links::Links;
-use super::listen::note_replaced_stranger;
+use super::listen::warn_evicted;
 use super::progress::Progress;
 use crate::system::locks::unpoisoned;
 use log::debug;
@@ -123,7 +123,7 @@ impl Readers {
     ) {
         let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
-            note_replaced_stranger(*address);
+            warn_evicted(*address);
             self.fail(registry, *id, "evicted by a new connection", inputs);
         }
     }

@@ -70,9 +70,9 @@ struct State {
     open: BTreeMap<u64, BTreeMap<Sid, RpcFrame>>,
     held: VecDeque<(Sid, u64, Bytes)>,
     /// Handles a question without blocking, or returns false.
-    desk: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
+    handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
     /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
-    membership_desk: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
+    membership_handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
     /// The connection that a member had when it failed to take a question, and until when that
     /// counts.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
@@ -81,10 +81,10 @@ struct State {
 impl RpcState {
     /// Handles the RPC frames that have arrived. Never waits.
     pub(super) fn hear(&self, links: &mut ElectionLinks, registry: &Registry, now_ms: u64) {
-        for (from, letter) in links.take_letters() {
+        for (from, letter) in links.take_rpc_frames() {
             let reply = unpoisoned(self.state.lock()).hear(from, letter);
             match reply {
-                Some(reply) => drop(links.send_letter(registry, from, &reply, now_ms)),
+                Some(reply) => drop(links.send_rpc_frame(registry, from, &reply, now_ms)),
                 None => self.arrived.notify_all(),
             }
         }
@@ -99,8 +99,9 @@ impl State {
             Kind::Question => {
                 let asked = RpcRequest { from, id, question: letter.content };
                 let is_membership = asked.question.starts_with(MEMBERSHIP_PREFIX);
-                let desk = self.membership_desk.as_ref().filter(|_| is_membership);
-                let is_taken = desk.or(self.desk.as_ref()).is_some_and(|desk| desk(asked));
+                let handler = self.membership_handler.as_ref().filter(|_| is_membership);
+                let is_taken =
+                    handler.or(self.handler.as_ref()).is_some_and(|handler| handler(asked));
                 Some(RpcFrame::new(if is_taken { Kind::Taken } else { Kind::Busy }, id))
             }
             Kind::More => {
@@ -186,15 +187,15 @@ impl Members {
         unpoisoned(self.0.questions.state.lock())
     }
 
-    /// Passes the questions of other members to `desk` from now on. It must not block, and returns
-    /// false if it is busy.
-    pub fn take_questions(&self, desk: Box<dyn Fn(RpcRequest) -> bool + Send>) {
-        self.state().desk = Some(desk);
+    /// Passes the questions of other members to `handler` from now on. It must not block, and
+    /// returns false if it is busy.
+    pub fn take_questions(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+        self.state().handler = Some(handler);
     }
 
     /// As [`Self::take_questions`], for those that begin with [`MEMBERSHIP_PREFIX`].
-    pub fn take_membership_requests(&self, desk: Box<dyn Fn(RpcRequest) -> bool + Send>) {
-        self.state().membership_desk = Some(desk);
+    pub fn take_membership_requests(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+        self.state().membership_handler = Some(handler);
     }
 
     /// Returns whether this server's election port is bound.
@@ -216,7 +217,7 @@ impl Members {
         let Some(first) = state.part(from, id, 0) else { return };
         drop(state);
         self.0.change(|links, registry| {
-            links.send_letter(registry, from, &first, clock::now_ms());
+            links.send_rpc_frame(registry, from, &first, clock::now_ms());
         });
     }
 
@@ -282,7 +283,7 @@ impl Members {
             if ignored.is_some_and(|(then, until_ms)| then == link && until_ms > now_ms) {
                 exchange.link = link;
                 exchange.give_up();
-            } else if !links.send_letter(registry, member, &letter, now_ms) {
+            } else if !links.send_rpc_frame(registry, member, &letter, now_ms) {
                 exchange.unsent = Some(letter);
             } else if !exchange.is_taken {
                 (exchange.link, exchange.deadline_ms) = (link, now_ms + ACCEPT_TIMEOUT_MS);

@@ -5,7 +5,7 @@ use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_config::ensemble::LinkTlsOptions;
-use oxkeeper_monitor::health::{HOSTNAME_REMEDY, misfit_text};
+use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,10 +75,9 @@ impl LinkTls {
                 .map(|address| address.ip().to_string());
             context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context
-            .misfits()
-            .iter()
-            .for_each(|misfit| log::warn!("{}: {}", misfit_text(misfit), HOSTNAME_REMEDY));
+        context.misfits().iter().for_each(|misfit| {
+            log::warn!("{}: {}", hostname_mismatch_text(misfit), HOSTNAME_REMEDY)
+        });
         let detection_limit = Duration::from_millis(context.options().detection_ms());
         let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))

@@ -82,23 +82,23 @@ impl SaslRegistry {
         // Versions before 0.3.0 send none.
         let replay_cache = described["replay_cache"].as_str().unwrap_or_default();
         oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
-        let of_all = self.objection_to_keytab(&described["keytab"]);
+        let of_all = self.keytab_close_reason(&described["keytab"]);
         let mut verdicts = BTreeMap::new();
         for login in described["logins"].as_array().into_iter().flatten() {
             let (Some(name), Some(id)) = (login["name"].as_str(), login["id"].as_str()) else {
                 continue;
             };
-            let objection = of_all.or_else(|| self.objection(name, login));
-            if objection.is_none() {
+            let close_reason = of_all.or_else(|| self.close_reason(name, login));
+            if close_reason.is_none() {
                 unpoisoned(self.names.lock()).insert(name.to_owned());
             }
             let verdict: &mut Option<_> = verdicts.entry(id.to_owned()).or_default();
-            *verdict = verdict.or(objection);
+            *verdict = verdict.or(close_reason);
         }
         verdicts
     }
 
-    fn objection_to_keytab(&self, before: &Value) -> Option<&'static str> {
+    fn keytab_close_reason(&self, before: &Value) -> Option<&'static str> {
         match &self.authority {
             CredentialSource::Nobody => Some("SASL authentication is now disabled"),
             CredentialSource::Passwords(_) => {
@@ -120,7 +120,7 @@ impl SaslRegistry {
         }
     }
 
-    fn objection(&self, name: &str, login: &Value) -> Option<&'static str> {
+    fn close_reason(&self, name: &str, login: &Value) -> Option<&'static str> {
         match (login["password"].as_str(), self.hash(name)) {
             (Some(_), None) => return Some("its SASL user has been removed"),
             (Some(before), Some(now)) if before != now => {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     /// Returns the objection of the second book to a login in the first.
-    fn objection(before: &SaslRegistry, name: &str, after: &SaslRegistry) -> &'static str {
+    fn close_reason(before: &SaslRegistry, name: &str, after: &SaslRegistry) -> &'static str {
         before.names.lock().expect("no panic").insert(name.to_owned());
         let (id, _) = before.rights_of(name).expect("an id");
         let ids = BTreeSet::from([&*id]);
@@ -222,7 +222,7 @@ mod tests {
             (keytab("zk/h", "keys"), &[], "requires Kerberos"),
             (CredentialSource::Nobody, &[], "SASL authentication is now disabled"),
         ] {
-            let found = objection(&before, "a", &book(authority, false, super_users));
+            let found = close_reason(&before, "a", &book(authority, false, super_users));
             assert!(found.contains(expected), "{found:?} instead of {expected:?}");
         }
     }
@@ -239,7 +239,7 @@ mod tests {
             ("app@A", passwords(r#"user_app="1""#), false, "Kerberos authentication is now"),
         ] {
             let before = book(keytab("zk/h", "keys"), false, &[]);
-            let found = objection(&before, name, &book(authority, removes_host, &[]));
+            let found = close_reason(&before, name, &book(authority, removes_host, &[]));
             assert!(found.contains(expected), "{name}: {found:?} instead of {expected:?}");
         }
     }

@@ -51,7 +51,7 @@ pub fn lines() -> String {
 }
 
 #[cold]
-fn processor_us() -> u64 {
+fn cpu_time_us() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec.cast_unsigned() * 1_000_000 + time.tv_nsec.cast_unsigned() / 1000
 }
@@ -64,7 +64,7 @@ impl Stopwatch {
     #[track_caller]
     pub fn start(lock: Lock) -> Self {
         if IS_ON.load(Ordering::Relaxed) {
-            Self(Some((lock, (processor_us(), Location::caller()))))
+            Self(Some((lock, (cpu_time_us(), Location::caller()))))
         } else {
             Self(None)
         }
@@ -82,7 +82,7 @@ impl Drop for Stopwatch {
 
 #[cold]
 fn note(lock: Lock, (begun_us, at): Hold) {
-    let us = processor_us() - begun_us;
+    let us = cpu_time_us() - begun_us;
     let longest = &mut unpoisoned(MAX_HOLDS.lock())[lock as usize];
     if longest.is_none_or(|(longest_us, _)| us > longest_us) {
         *longest = Some((us, at));

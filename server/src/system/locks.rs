@@ -91,7 +91,7 @@ impl Waiters {
     }
 
     /// Blocks until as many threads have acquired their locks as are waiting now.
-    pub fn let_in(&self) {
+    pub fn yield_to_waiters(&self) {
         let waiting = self.begun.load(Ordering::Relaxed);
         let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;
         if has_waiters() {

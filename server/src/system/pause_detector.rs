@@ -7,21 +7,21 @@ use oxkeeper_replica::core::Input;
 /// A pause detector for a thread that enforces timeouts.
 pub struct PauseDetector {
     last_ms: u64,
-    longest_ms: u64,
+    max_gap_ms: u64,
 }
 
 impl PauseDetector {
     /// The thread calls [`Self::beat`] at least every `interval_ms`. A delay of half a tick counts
     /// as a suspension.
     pub fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
-        Self { last_ms: now_ms, longest_ms: interval_ms + tick_ms / 2 }
+        Self { last_ms: now_ms, max_gap_ms: interval_ms + tick_ms / 2 }
     }
 
     /// Returns the input for the core if the process was suspended. The core must handle it before
     /// any other.
     pub fn beat(&mut self, now_ms: u64) -> Option<Input> {
         let since_ms = std::mem::replace(&mut self.last_ms, now_ms);
-        (now_ms.saturating_sub(since_ms) > self.longest_ms).then_some(Input::Stalled { since_ms })
+        (now_ms.saturating_sub(since_ms) > self.max_gap_ms).then_some(Input::Stalled { since_ms })
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
                 above.iter().for_each(|is_last| line += if *is_last { "    " } else { "│   " });
                 line += if *is_last { "└── " } else { "├── " };
             }
-            line += &text::harmless(&branch.name);
+            line += &text::escape_controls(&branch.name);
             if let Some(stat) = &stat {
                 line += &format!(
                     "  ({} bytes, version {}{})",
@@ -249,7 +249,7 @@ impl Exporter<'_> {
             next_sequence,
         };
         if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
-            return Err(Failure::refused(text::harmless(&format!(
+            return Err(Failure::refused(text::escape_controls(&format!(
                 "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
                  ADMIN permission, and importing this ACL would lock that user out. Authenticate \
                  with `addauth` before `export`, or accept such ACLs with `export -m`"

@@ -168,10 +168,11 @@ impl Reporter<'_> {
         } else {
             let zxid =
                 if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
-            let (kind, path) = (text::event_type(event.kind), text::harmless(&event.path));
+            let (kind, path) = (text::event_type(event.kind), text::escape_controls(&event.path));
             console.line(&format!("{date} {kind} {path}{zxid}"));
             if let Some(data) = data {
-                console.line(&text::harmless(&text::data(data.as_deref().unwrap_or(b"null"))));
+                console
+                    .line(&text::escape_controls(&text::data(data.as_deref().unwrap_or(b"null"))));
             }
         }
         console.flush();

@@ -91,13 +91,13 @@ pub fn run(
         return Err(Failure::refused("top: no server specified"));
     }
     if is_batch {
-        print_pictures(&mut servers, interval, count, sort)
+        print_frames(&mut servers, interval, count, sort)
     } else {
         show(&mut servers, interval, count, sort)
     }
 }
 
-fn print_pictures(
+fn print_frames(
     servers: &mut [Server],
     interval: Duration,
     count: Option<u64>,

@@ -62,7 +62,7 @@ impl Loader {
         if let Some(name) = names.find(|name| self.values.contains_key(*name)) {
             let place = self.origin_of(name).to_string();
             self.warn(format!("{place}: {name} has no effect without {option}=SAN"));
-            self.wishes.push(SecurityRequest { option, place });
+            self.security_requests.push(SecurityRequest { option, place });
         }
     }
 }

@@ -152,7 +152,7 @@ impl Loader {
 
     /// Warns if `snapshot` and `restore`, which use ZooKeeper's access check, require less
     /// authentication than the client port.
-    pub(super) fn compare_guards(&mut self, config: &ServerConfig) {
+    pub(super) fn warn_of_admin_bypass(&mut self, config: &ServerConfig) {
         let Some(admin) = &config.operator.admin else { return };
         let needs_login = config.security.enforced_schemes.is_some();
         let needs_certificate = config.security.is_secure_only

@@ -43,7 +43,7 @@ impl Loader {
             let text = trim(text);
             let place = Origin::Definition(origin);
             self.raw.insert(key.to_owned(), text.to_owned());
-            self.note_wish(key, text, &place, key.starts_with("zookeeper."));
+            self.note_security_request(key, text, &place, key.starts_with("zookeeper."));
             let (name, prefixed) = match key.strip_prefix("zookeeper.") {
                 Some(name) => (name, true),
                 None => (key, false),
@@ -54,7 +54,7 @@ impl Loader {
                         self.insert(name, row, text, place, key);
                     }
                     Place::File => {
-                        self.warn_in_vain(
+                        self.warn_no_effect(
                             Some(name),
                             text,
                             format!(
@@ -76,14 +76,14 @@ impl Loader {
                     }
                 }
                 Some(row) if row.place == Place::FileOrProperty && !row.name.ends_with('*') => {
-                    self.warn_in_vain(
+                    self.warn_no_effect(
                         Some(name),
                         text,
                         format!("{place}: {key} has no effect: use -Dzookeeper.{name}"),
                     );
                 }
                 Some(row) if row.place == Place::File && !row.name.ends_with('*') => {
-                    self.warn_in_vain(
+                    self.warn_no_effect(
                         Some(name),
                         text,
                         format!("{place}: {key} has no effect: it is read from zoo.cfg only"),
@@ -122,7 +122,7 @@ impl Loader {
         let nearest = table::nearest(name);
         let question =
             nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
-        self.warn_in_vain(nearest, text, format!("{place}: unknown option {key}{question}"));
+        self.warn_no_effect(nearest, text, format!("{place}: unknown option {key}{question}"));
     }
 
     /// Reads a zoo.cfg, unless its content is known. Returns its text with masked secrets.
@@ -138,7 +138,7 @@ impl Loader {
             ));
         }
         let (bytes, entries) = read_properties(path, content)?;
-        self.warn_of_mark(path, &entries);
+        self.warn_of_bom(path, &entries);
         let mut last: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
         for entry in &entries {
             let (key, text) = (trim(&entry.key), trim(&entry.value));
@@ -173,7 +173,7 @@ impl Loader {
 
     /// Warns of a byte order mark. As in Java, it counts as a part of the first key, whose line
     /// then has no effect.
-    fn warn_of_mark(&mut self, path: &Path, entries: &[properties::Entry]) {
+    fn warn_of_bom(&mut self, path: &Path, entries: &[properties::Entry]) {
         let Some(first) = entries.first() else { return };
         let Some(key) = first.key.strip_prefix(properties::BYTE_ORDER_MARK).map(trim) else {
             return;
@@ -190,7 +190,7 @@ impl Loader {
     }
 
     fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
-        self.note_wish(key, text, &origin, true);
+        self.note_security_request(key, text, &origin, true);
         if is_quorum_key(key) {
             if has_dynamic_file {
                 self.problems.push(format!("{origin}: {key} must be in the dynamicConfigFile"));
@@ -229,7 +229,7 @@ impl Loader {
                         "{origin}: {key} has no effect in zoo.cfg; pass it as -D{key}=..."
                     ));
                 } else if let Some(name) = short {
-                    self.warn_in_vain(
+                    self.warn_no_effect(
                         Some(name),
                         text,
                         format!("{origin}: {key} has no effect in zoo.cfg; use {name}"),
@@ -245,7 +245,7 @@ impl Loader {
     /// only.
     fn add_dynamic_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         let (_, entries) = read_properties(path, None)?;
-        self.warn_of_mark(path, &entries);
+        self.warn_of_bom(path, &entries);
         if entries.is_empty() {
             self.warn(format!("{} is empty: no ensemble members are configured", path.display()));
         }
@@ -286,7 +286,7 @@ impl Loader {
 
     /// Reads `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java, connections of one address
     /// are not limited by default.
-    pub(super) fn add_words(&mut self, words: &[String]) -> Result<(), ConfigError> {
+    pub(super) fn add_positional(&mut self, words: &[String]) -> Result<(), ConfigError> {
         self.set(rows::MAX_CLIENT_CNXNS.name, "0", Origin::Default);
         let options = [
             (rows::CLIENT_PORT.name, rows::CLIENT_PORT.kind),

@@ -11,8 +11,8 @@ use crate::{ServerConfig, rows};
 
 impl Loader {
     /// Warns about a key that has no effect. If the intended option, `meant`, is a strict security
-    /// setting, the decision is deferred to [`Self::judge_protections`].
-    pub(super) fn warn_in_vain(&mut self, meant: Option<&str>, text: &str, message: String) {
+    /// setting, the decision is deferred to [`Self::reject_ineffective_security`].
+    pub(super) fn warn_no_effect(&mut self, meant: Option<&str>, text: &str, message: String) {
         let protects = |meant: &&str| {
             table::find(meant).is_some_and(|row| row.protects == Some(Protects::WhenTrueStrictly))
         };
@@ -24,7 +24,7 @@ impl Loader {
 
     /// Rejects ineffective keys that were meant to enable a security setting, unless another key
     /// enabled it. Call this after reading all keys.
-    pub(super) fn judge_protections(&mut self) {
+    pub(super) fn reject_ineffective_security(&mut self) {
         for (option, message) in std::mem::take(&mut self.wanted_protections) {
             if self
                 .settings
@@ -42,7 +42,7 @@ impl Loader {
 
     /// Records a requested security setting. `may_be_misspelled` is false for properties that may
     /// be those of other programs.
-    pub(super) fn note_wish(
+    pub(super) fn note_security_request(
         &mut self,
         key: &str,
         text: &str,
@@ -53,14 +53,14 @@ impl Loader {
         let (name, place) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
         let meant =
             || table::nearest(name).filter(|_| may_be_misspelled && table::find(name).is_none());
-        self.wishes.extend(
+        self.security_requests.extend(
             SecurityRequest::of(name, text, &place)
                 .or_else(|| SecurityRequest::of(meant()?, text, &place)),
         );
     }
 
     /// Returns the security settings that are not enforced, and warns about those not yet reported.
-    pub(super) fn dropped_wishes(
+    pub(super) fn unenforced_requests(
         &mut self,
         request: &Request,
         config: &ServerConfig,
@@ -81,8 +81,8 @@ impl Loader {
             rows::ENFORCE_AUTH_ENABLED.name,
             rows::REQUIRE_CLIENT_SASL.name,
         ];
-        let is_dropped = |wish: &&SecurityRequest| match wish.option {
-            _ if wish.is_for_jvm() => has_tls,
+        let is_dropped = |requested: &&SecurityRequest| match requested.option {
+            _ if requested.is_for_jvm() => has_tls,
             option if option.starts_with("ssl.") && !has_tls => false,
             option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
             option
@@ -92,39 +92,43 @@ impl Loader {
             {
                 true
             }
-            option => !wish.is_met_by(self.values.get(option)),
+            option => !requested.is_met_by(self.values.get(option)),
         };
         // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
-        let is_overridden = |wish: &&SecurityRequest| {
-            let option = if wish.option == rows::ENFORCE_AUTH_SCHEMES.name {
+        let is_overridden = |requested: &&SecurityRequest| {
+            let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
                 rows::ENFORCE_AUTH_ENABLED.name
             } else {
-                wish.option
+                requested.option
             };
             let is_valid = self
                 .settings
                 .get(option)
                 .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
-            is_valid && (option != wish.option || !wish.is_met_by(self.values.get(option)))
+            is_valid
+                && (option != requested.option || !requested.is_met_by(self.values.get(option)))
         };
-        let (lost, own) =
-            (request.lost_wishes(), self.wishes.iter().filter(|wish| !is_overridden(wish)));
+        let (lost, own) = (
+            request.unapplied_security_requests(),
+            self.security_requests.iter().filter(|requested| !is_overridden(requested)),
+        );
         let mut dropped: Vec<SecurityRequest> =
             own.chain(&lost).filter(is_dropped).cloned().collect();
         // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
-        let is_new = |wish: &&SecurityRequest| {
+        let is_new = |requested: &&SecurityRequest| {
             !request
                 .definitions
                 .iter()
-                .any(|given| given.key.strip_prefix("zookeeper.") == Some(wish.option))
+                .any(|given| given.key.strip_prefix("zookeeper.") == Some(requested.option))
         };
         let of_variables: Vec<SecurityRequest> =
-            request.wishes.iter().filter(is_new).filter(is_dropped).cloned().collect();
-        let is_silent = |wish: &&SecurityRequest| {
-            wish.is_for_jvm() || wish.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
+            request.security_requests.iter().filter(is_new).filter(is_dropped).cloned().collect();
+        let is_silent = |requested: &&SecurityRequest| {
+            requested.is_for_jvm()
+                || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
         };
-        for wish in dropped.iter().filter(is_silent).chain(&of_variables) {
-            self.warn(format!("{}: {}", wish.text(), wish.remedy()));
+        for requested in dropped.iter().filter(is_silent).chain(&of_variables) {
+            self.warn(format!("{}: {}", requested.text(), requested.remedy()));
         }
         dropped.extend(of_variables);
         dropped

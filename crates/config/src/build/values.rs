@@ -85,7 +85,7 @@ impl Loader {
     }
 
     /// Rejects unsupported security settings, and warns about other unsupported options.
-    pub(super) fn judge_statuses(&mut self) {
+    pub(super) fn report_unsupported(&mut self) {
         let no_admin = !self.get(rows::ADMIN_ENABLE_SERVER);
         let no_tls_clients =
             !self.has_value(rows::SECURE_CLIENT_PORT) && !self.get(rows::CLIENT_PORT_UNIFICATION);
@@ -104,7 +104,7 @@ impl Loader {
                         && !name.starts_with("ssl.quorum.") => {}
                 // Without an AdminServer its security settings do not matter.
                 Status::UnsupportedSecurity(why)
-                    if asks_for_protection(name, value)
+                    if enables_security(name, value)
                         && !(no_admin && name.starts_with("admin.")) =>
                 {
                     self.problems.push(format!(
@@ -150,7 +150,7 @@ impl Loader {
 }
 
 /// Whether this value enables a security setting.
-fn asks_for_protection(name: &str, value: &Value) -> bool {
+fn enables_security(name: &str, value: &Value) -> bool {
     match value {
         Value::Bool(asked) => *asked,
         Value::List(words) => !words.is_empty(),

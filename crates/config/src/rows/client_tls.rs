@@ -130,7 +130,7 @@ options! {
     "netty.server.outstandingHandshake.limit" => {
         place: FileOrProperty, kind: ANY_JAVA_INT, default: "-1", unit: "handshakes",
         guide_title: "outstandingHandshake.limit",
-        status: Supported(Set(|c, v| c.security.most_handshakes = v.positive())),
+        status: Supported(Set(|c, v| c.security.max_handshakes = v.positive())),
     }
 
     /// Reloads changed certificates for the client port.

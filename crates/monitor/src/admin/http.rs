@@ -22,7 +22,7 @@ use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
-use wire::{Wire, converse, reason};
+use wire::{Wire, reason, serve_requests};
 
 use log::{debug, warn};
 use oxkeeper_java_text::date::{Civil, MONTHS, WEEKDAYS};
@@ -143,7 +143,7 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response;
 
     /// Notes a plain connection to a port that takes TLS, too.
-    fn takes_plain(&self) {}
+    fn note_plaintext(&self) {}
 }
 
 /// Listens on an address; `None`: on all.
@@ -202,7 +202,7 @@ pub fn serve(
             }
         };
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let most = DescriptorSupply::at(&stream).most_strangers(MAX_CONNECTIONS);
+        let most = DescriptorSupply::at(&stream).max_unidentified(MAX_CONNECTIONS);
         let place = places.take(&stream, peer, most);
         let connection = Arc::new(Connection {
             stream,
@@ -251,7 +251,7 @@ impl Connection {
             handler: &*self.handler,
             place: &self.place,
         };
-        if let Err(error) = converse(&mut wire, self, most_requests) {
+        if let Err(error) = serve_requests(&mut wire, self, most_requests) {
             debug!("HTTP connection from {} closed: {error}", self.peer);
         }
     }

@@ -17,7 +17,7 @@ impl RateLimiter {
     }
 
     /// Does not count the last request, which has had no effect.
-    pub fn take_back(&mut self) {
+    pub fn refund(&mut self) {
         self.allowed.pop_back();
     }
 

@@ -24,7 +24,7 @@ pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltNa
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
-pub fn misfit_text(HostnameMismatch { host, subject }: &HostnameMismatch) -> String {
+pub fn hostname_mismatch_text(HostnameMismatch { host, subject }: &HostnameMismatch) -> String {
     format!("certificate {subject:?} of the server at {host} does not match that hostname")
 }
 
@@ -141,13 +141,14 @@ pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
         drafts.push(Draft { subject: concern.subject, ..draft });
     }
     drafts.extend(
-        facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)),
+        facts
+            .misfits
+            .iter()
+            .filter_map(|misfit| hostname_mismatch(misfit, facts.ensemble.as_ref()?)),
     );
-    drafts.extend(
-        facts.dropped.iter().map(|wish| {
-            Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())
-        }),
-    );
+    drafts.extend(facts.dropped.iter().map(|requested| {
+        Draft::new(Kind::Protection, Severity::Warning, requested.text(), requested.remedy())
+    }));
     if !facts.keeper_marks.is_empty() {
         let what = clickhouse::text(&facts.keeper_marks);
         drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, clickhouse::REMEDY));
@@ -206,7 +207,7 @@ fn own_role(facts: &Facts) -> ShownRole {
     }
 }
 
-fn patience_ms(facts: &Facts) -> u64 {
+fn grace_period_ms(facts: &Facts) -> u64 {
     GRACE_PERIOD_MS.max(2 * facts.tick_ms)
 }
 
@@ -290,7 +291,7 @@ fn presence(
     sid: Sid,
     learner: Option<&LearnerView>,
 ) -> (Presence, Option<u64>) {
-    let patience_ms = patience_ms(facts);
+    let grace_period_ms = grace_period_ms(facts);
     let contact = ensemble.contacts.get(&sid);
     if let Some(learner) = learner {
         // A learner says nothing while it waits for its leader or loads a snapshot, and nothing
@@ -298,7 +299,9 @@ fn presence(
         let is_asked = learner.is_synced && facts.service.is_serving;
         let silent_ms = waited_ms(facts, learner.heard_ms.max(facts.service.since_ms));
         return match learner {
-            _ if is_asked && silent_ms > patience_ms => (Presence::Missing, Some(learner.heard_ms)),
+            _ if is_asked && silent_ms > grace_period_ms => {
+                (Presence::Missing, Some(learner.heard_ms))
+            }
             _ if learner.is_synced => (Presence::Up, None),
             _ => (Presence::Joining, None),
         };
@@ -309,7 +312,8 @@ fn presence(
     // A member that comes back connects to voters only. So an observer knows who is gone only when
     // it has lost its leader, and has had the time to call the voters.
     let is_uninformed = !ensemble.config.is_voter(ensemble.me)
-        && (facts.service.is_serving || waited_ms(facts, facts.service.since_ms) <= patience_ms);
+        && (facts.service.is_serving
+            || waited_ms(facts, facts.service.since_ms) <= grace_period_ms);
     match contact {
         // The quorum connection is better evidence than the election connection.
         _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
@@ -320,7 +324,7 @@ fn presence(
         Some(contact) if is_leader && is_voter => {
             let asked_ms = ensemble.applicants.get(&sid).map_or(0, |one| one.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
-            match waited_ms(facts, since_ms) > patience_ms {
+            match waited_ms(facts, since_ms) > grace_period_ms {
                 true => (Presence::Missing, None),
                 false => (Presence::Joining, None),
             }
@@ -329,7 +333,7 @@ fn presence(
         Some(contact) if is_electing && is_voter => {
             let is_silent =
                 contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
-            match is_silent && waited_ms(facts, facts.service.since_ms) > patience_ms {
+            match is_silent && waited_ms(facts, facts.service.since_ms) > grace_period_ms {
                 true => (Presence::Missing, contact.heard_ms),
                 false => (Presence::Up, None),
             }
@@ -423,7 +427,7 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
 
 fn files(facts: &Facts) -> Option<Draft> {
     let FileCorruption { what, since_ms, repair } =
-        facts.file_damage.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
+        facts.file_corruption.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
     let lost = format!("a restart would lose data: {what}");
     let (severity, what, remedy) = match repair {
@@ -507,15 +511,19 @@ fn clock(facts: &Facts) -> Option<Draft> {
 }
 
 /// Reports a certificate as long as its host is that of a member.
-fn other_host(misfit: &HostnameMismatch, ensemble: &EnsembleFacts) -> Option<Draft> {
+fn hostname_mismatch(misfit: &HostnameMismatch, ensemble: &EnsembleFacts) -> Option<Draft> {
     let mut members = ensemble
         .config
         .members
         .iter()
         .filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
     let (&sid, _) = members.next()?;
-    let draft =
-        Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), HOSTNAME_REMEDY);
+    let draft = Draft::new(
+        Kind::CertificateHost,
+        Severity::Warning,
+        hostname_mismatch_text(misfit),
+        HOSTNAME_REMEDY,
+    );
     // The host does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
 }
@@ -572,7 +580,7 @@ fn others(
             drafts.push(incompatible);
         } else if member.presence == Presence::Missing
             && has_quorum
-            && missing_ms >= patience_ms(facts)
+            && missing_ms >= grace_period_ms(facts)
         {
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
             drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
@@ -581,7 +589,7 @@ fn others(
             ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
         let lags_since_ms = learner
             .and_then(|learner| learner.lags_since_ms)
-            .filter(|since_ms| waited_ms(facts, *since_ms) > patience_ms(facts));
+            .filter(|since_ms| waited_ms(facts, *since_ms) > grace_period_ms(facts));
         if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == Presence::Up) {
             let what = format!(
                 "server {sid} has not acknowledged the last {} transactions",
@@ -646,7 +654,7 @@ mod tests {
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,
-            file_damage: None,
+            file_corruption: None,
             is_log_held: false,
             write_waits_since_ms: None,
             usages: Vec::new(),

@@ -67,7 +67,7 @@ pub struct Facts {
     /// Since when the disk has no room for the transaction log.
     pub disk_full_since_ms: Option<u64>,
     /// The latest damage to the data files.
-    pub file_damage: Option<FileCorruption>,
+    pub file_corruption: Option<FileCorruption>,
     /// Whether writes are stopped because the log is lost.
     pub is_log_held: bool,
     /// Since when a write has waited while none was committed here.

@@ -12,7 +12,8 @@ mod text;
 mod units;
 
 pub use assess::{
-    HOSTNAME_REMEDY, HealthHistory, MEMBER_FILES_REMEDY, assess, member_files_text, misfit_text,
+    HOSTNAME_REMEDY, HealthHistory, MEMBER_FILES_REMEDY, assess, hostname_mismatch_text,
+    member_files_text,
 };
 pub use facts::{
     ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Limit, Repair, ServiceFacts,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 impl Core {
     /// Gives the core the state of the dialect, which it shares with the fronts. Without this call
     /// the dialect is off. A member also needs [`oxkeeper_zab::PeerOptions::keeper_features`].
-    pub fn speak(&mut self, dialect: Arc<Dialect>) {
+    pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
         self.dialect = dialect;
         self.dialect.set_leader(self.features_of_leader());
     }
@@ -23,7 +23,7 @@ impl Core {
     /// to serve.
     pub(super) fn review_dialect(&self, tree: &Tree) {
         self.dialect.set_leader(self.features_of_leader());
-        if self.dialect.offer(tree).hindrance == Some(Restriction::Leader) {
+        if self.dialect.offer(tree).restriction == Some(Restriction::Leader) {
             warn!(
                 "Offering ClickHouse only the feature flags for reads: server {} does not support \
                  the ClickHouse Keeper extensions. Run Oxkeeper with \
@@ -44,7 +44,7 @@ impl Core {
 
     /// Returns whether the leader can execute a ClickHouse Keeper write.
     #[cold]
-    pub(super) fn leader_knows(&self, op: OpCode, body: &[u8]) -> bool {
+    pub(super) fn leader_supports(&self, op: OpCode, body: &[u8]) -> bool {
         self.features_of_leader().is_some_and(|known| {
             !known.is_empty() && known.contains(KeeperWrite::features(op, body))
         })
@@ -57,7 +57,7 @@ impl Core {
     /// writes of this learner. The session is detached so that the connection's later writes do not
     /// run either.
     #[cold]
-    pub(super) fn withhold(&mut self, origin: Origin) {
+    pub(super) fn reject_unsupported(&mut self, origin: Origin) {
         let Origin { session, connection, .. } = origin;
         info!(
             "Closing the connection of session {session}: the leader does not support its \

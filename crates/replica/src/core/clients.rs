@@ -30,7 +30,7 @@ pub(super) struct Clients {
     /// milliseconds.
     touched: HashMap<SessionId, i32>,
     /// Sessions kept across an election whose connections have not yet been confirmed open.
-    unproven: HashSet<SessionId>,
+    unconfirmed: HashSet<SessionId>,
     /// Sessions that have written through another server after their client came here.
     strayed: HashSet<SessionId>,
 }
@@ -114,26 +114,26 @@ impl Clients {
 
     /// Requires each connection to be confirmed open before its first write under the new leader.
     pub fn begin_term(&mut self) {
-        self.unproven = self.attached.keys().copied().collect();
+        self.unconfirmed = self.attached.keys().copied().collect();
     }
 
     #[inline]
-    pub fn is_unproven(&self, session: SessionId) -> bool {
-        !self.unproven.is_empty() && self.unproven.contains(&session)
+    pub fn is_unconfirmed(&self, session: SessionId) -> bool {
+        !self.unconfirmed.is_empty() && self.unconfirmed.contains(&session)
     }
 
     /// Records that the session's connection was found open in this term.
     pub fn prove(&mut self, session: SessionId) {
-        self.unproven.remove(&session);
+        self.unconfirmed.remove(&session);
     }
 
-    /// Restores [`Self::has_strayed`] after a reload.
-    pub fn restore_strayed(&mut self, session: SessionId, has_strayed: bool) {
-        self.strayed.extend(has_strayed.then_some(session));
+    /// Restores [`Self::is_superseded`] after a reload.
+    pub fn restore_strayed(&mut self, session: SessionId, is_superseded: bool) {
+        self.strayed.extend(is_superseded.then_some(session));
     }
 
     fn reset(&mut self, session: SessionId) {
-        self.unproven.remove(&session);
+        self.unconfirmed.remove(&session);
         self.strayed.remove(&session);
     }
 
@@ -154,14 +154,14 @@ impl Clients {
     }
 
     /// Records that the session was resumed on another server.
-    pub fn disown(&mut self, session: SessionId) {
+    pub fn mark_moved(&mut self, session: SessionId) {
         if let Some(attached) = self.attached.get_mut(&session) {
             attached.has_moved = !mutant!(MoveForgotten);
         }
     }
 
     /// Returns whether the session has moved, or has written elsewhere since it wrote here.
-    pub fn has_strayed(&self, session: SessionId) -> bool {
+    pub fn is_superseded(&self, session: SessionId) -> bool {
         self.strayed.contains(&session)
             || self.attached.get(&session).is_some_and(|it| it.has_moved)
     }

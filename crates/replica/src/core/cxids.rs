@@ -20,7 +20,7 @@ pub(super) struct Cxids {
     /// The open connections of a member that have resumed their sessions.
     resumed: HashSet<ConnId>,
     /// The current request is resent.
-    is_handed_on: bool,
+    is_resent: bool,
     counter: u32,
 }
 
@@ -33,8 +33,8 @@ impl Cxids {
         self.resumed.remove(&connection);
     }
 
-    pub fn set_handed_on(&mut self, is_handed_on: bool) {
-        self.is_handed_on = is_handed_on;
+    pub fn set_resent(&mut self, is_resent: bool) {
+        self.is_resent = is_resent;
     }
 
     pub fn counter(&self) -> u32 {
@@ -61,7 +61,7 @@ impl Core {
     pub(super) fn cxid_of(&mut self, connection: ConnId, xid: i32) -> i32 {
         let cxids = &mut self.cxids;
         let is_resumed = !cxids.resumed.is_empty() && cxids.resumed.contains(&connection);
-        let needs_own_cxid = cxids.is_handed_on || (is_resumed && !mutant!(XidsShared));
+        let needs_own_cxid = cxids.is_resent || (is_resumed && !mutant!(XidsShared));
         if !needs_own_cxid {
             return xid;
         }

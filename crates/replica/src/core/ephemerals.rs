@@ -60,7 +60,7 @@ impl EphemeralBudgets {
         self.crowded.remove(&session);
     }
 
-    /// See [`Core::crowded_sessions`](super::Core::crowded_sessions).
+    /// See [`Core::sessions_near_ephemeral_limit`](super::Core::sessions_near_ephemeral_limit).
     pub fn crowded(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.crowded.iter().filter_map(|session| {
             Some((*session, self.limit?.saturating_sub(self.left(*session)), self.limit?))

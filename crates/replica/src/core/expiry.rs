@@ -205,7 +205,7 @@ impl Core {
             let earliest_ms = self
                 .role
                 .session(session)
-                .map_or(0, |known| self.zab.vitals().earliest_expiry_ms(&known.whereabouts));
+                .map_or(0, |known| self.zab.leases().earliest_expiry_ms(&known.whereabouts));
             if earliest_ms > now.mono_ms {
                 // A member may still be answering the client. Its next report may decide that
                 // before its lease has run out.

@@ -41,9 +41,9 @@ const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * WITHOUT_PROSPECT_MS;
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
 enum Held {
-    /// `is_again`: it was sent to an earlier leader, which did not commit it. `is_suspect`: that
+    /// `is_resent`: it was sent to an earlier leader, which did not commit it. `is_suspect`: that
     /// leader failed, possibly because of this request.
-    Write { write: Write, is_again: bool, is_suspect: bool },
+    Write { write: Write, is_resent: bool, is_suspect: bool },
     /// It was sent to an earlier leader and must not be resent (`handed-on-once`). Its connection
     /// is closed, as ZooKeeper would do.
     Dropped,
@@ -61,14 +61,14 @@ pub(super) struct Failover {
     /// `Some` while clients wait for a leader.
     until_ms: Option<u64>,
     /// How long clients are kept while no leader or election quorum is reachable.
-    patience_ms: u64,
+    isolation_timeout_ms: u64,
     /// Sessions by disconnect deadline. Used after a role without a lease, when a leader could
     /// expire them before `until_ms`.
     ends: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
     /// Whether they went through an observer master.
-    was_fed: bool,
+    used_observer_master: bool,
     /// The last zxid passed to the tree.
     committed: Zxid,
     /// Held requests to open or resume a session.
@@ -100,43 +100,44 @@ impl Core {
     /// Keeps clients connected for up to `limit_ms` after a leader was last confirmed, and lets new
     /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
-        (self.keeping.limit_ms, self.keeping.patience_ms) = (limit_ms, WITHOUT_PROSPECT_MS);
+        (self.failover.limit_ms, self.failover.isolation_timeout_ms) =
+            (limit_ms, WITHOUT_PROSPECT_MS);
         self.zab.limit_isolation(limit_ms);
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
-            self.keeping.until_ms = Some(now.mono_ms + limit_ms);
+            self.failover.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
         }
     }
 
     /// Keeps the clients of the process before a reload, as if its role had just ended.
     pub(super) fn keep_reloaded(&mut self, tenure: ServingState) {
-        self.keeping.is_reloaded = true;
-        self.keeping.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
-        self.keeping.patience_ms = RELOAD_ISOLATION_TIMEOUT_MS;
-        self.keeping.epoch = tenure.epoch;
-        self.keeping.committed = self.zab.last_committed();
+        self.failover.is_reloaded = true;
+        self.failover.until_ms = Some(tenure.confirmed_ms + self.zab.sync_limit_ms());
+        self.failover.isolation_timeout_ms = RELOAD_ISOLATION_TIMEOUT_MS;
+        self.failover.epoch = tenure.epoch;
+        self.failover.committed = self.zab.last_committed();
     }
 
     /// Disconnects a kept client at this time, unless a leader is found before.
     pub(super) fn keep_until(&mut self, session: SessionId, until_ms: u64) {
-        self.keeping.ends.entry(until_ms).or_default().push(session);
+        self.failover.ends.entry(until_ms).or_default().push(session);
     }
 
     /// Ends the wait for a leader without disconnecting anybody.
     pub(super) fn stop_waiting(&mut self) {
-        self.keeping.until_ms = None;
+        self.failover.until_ms = None;
     }
 
     pub(super) fn next_end_ms(&self) -> Option<u64> {
-        let next_ms = self.keeping.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
-        next_ms.into_iter().chain(self.keeping.ends.keys().next().copied()).min()
+        let next_ms = self.failover.until_ms.map(|until_ms| until_ms.min(self.zab.next_watch_ms()));
+        next_ms.into_iter().chain(self.failover.ends.keys().next().copied()).min()
     }
 
     /// Disconnects clients that have waited too long, or if no election can succeed
     /// (`waiting-can-pay`).
     pub(super) fn end_waiting(&mut self, now: Now) {
         while let Some(entry) =
-            self.keeping.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
+            self.failover.ends.first_entry().filter(|entry| *entry.key() <= now.mono_ms)
         {
             for session in entry.remove() {
                 if let Some(connection) = self.clients.remove(session) {
@@ -144,15 +145,15 @@ impl Core {
                 }
             }
         }
-        if self.keeping.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
+        if self.failover.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
             info!("Disconnecting clients: timed out waiting for a leader");
             self.disconnect_all(Service::None);
         }
         let is_hopeless = |_: &mut u64| {
-            self.zab.without_prospect_ms(now.mono_ms) >= self.keeping.patience_ms
+            self.zab.without_prospect_ms(now.mono_ms) >= self.failover.isolation_timeout_ms
                 && !mutant!(WaitsWithoutProspect)
         };
-        if self.keeping.until_ms.take_if(is_hopeless).is_some() {
+        if self.failover.until_ms.take_if(is_hopeless).is_some() {
             info!("Disconnecting clients: cannot reach a leader, or enough voters to elect one");
             self.disconnect_all(Service::None);
         }
@@ -180,18 +181,18 @@ impl Core {
         }
         let confirmed_ms = self.zab.confirmed_ms();
         if matches!(role, Role::Leading(_) | Role::Learning(_)) {
-            self.keeping.cause = self.zab.election_cause();
+            self.failover.cause = self.zab.election_cause();
         }
-        let limit_ms = match self.keeping.is_transfer() {
+        let limit_ms = match self.failover.is_transfer() {
             true => self.zab.sync_limit_ms(),
-            false => self.keeping.limit_ms,
+            false => self.failover.limit_ms,
         };
         let until_ms = confirmed_ms + limit_ms;
         let is_in_time = limit_ms > 0 && until_ms > now.mono_ms;
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
-            Role::Looking | Role::Elected(_) | Role::Returning if self.keeping.is_on() => {
+            Role::Looking | Role::Elected(_) | Role::Returning if self.failover.is_on() => {
                 return;
             }
             Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
@@ -202,14 +203,14 @@ impl Core {
             | Role::Returning
             | Role::Leading(_)
             | Role::Learning(_) => {
-                let waits = self.keeping.limit_ms > 0;
-                self.keeping.until_ms = waits.then_some(now.mono_ms + self.keeping.limit_ms);
+                let waits = self.failover.limit_ms > 0;
+                self.failover.until_ms = waits.then_some(now.mono_ms + self.failover.limit_ms);
                 return self.disconnect_all(if waits { Service::Waiting } else { Service::None });
             }
         }
         self.keep_requests();
-        self.keeping.committed = self.zab.last_committed();
-        self.keeping.until_ms = Some(until_ms);
+        self.failover.committed = self.zab.last_committed();
+        self.failover.until_ms = Some(until_ms);
         if !self.zab.was_leased() {
             self.bound_without_lease(tree, confirmed_ms);
         }
@@ -231,8 +232,9 @@ impl Core {
             else {
                 continue;
             };
-            self.keeping.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
-            self.keeping.patience_ms = self.keeping.patience_ms.min(timeout_ms / 12);
+            self.failover.ends.entry(confirmed_ms + timeout_ms * 2 / 3).or_default().push(session);
+            self.failover.isolation_timeout_ms =
+                self.failover.isolation_timeout_ms.min(timeout_ms / 12);
         }
     }
 
@@ -247,7 +249,7 @@ impl Core {
                 session,
                 timeout_ms: request.timeout_ms,
             });
-            self.keeping.session_requests.extend(inputs);
+            self.failover.session_requests.extend(inputs);
         }
     }
 
@@ -315,11 +317,11 @@ impl Core {
                 self.forget_write(origin.connection);
             }
         }
-        for (connection, held) in std::mem::take(&mut self.keeping.held) {
+        for (connection, held) in std::mem::take(&mut self.failover.held) {
             held.iter().for_each(|_| self.forget_write(connection));
         }
-        self.keeping.session_requests.clear();
-        self.keeping.ends.clear();
+        self.failover.session_requests.clear();
+        self.failover.ends.clear();
         self.clients = Default::default();
         self.zab.prefer_diff(false);
         // As in Java, local sessions end with the role. A client that resumes one learns that it
@@ -330,7 +332,7 @@ impl Core {
 
     /// Disconnects all kept clients, since the server begins to serve reads only.
     pub(super) fn stop_keeping(&mut self) {
-        if self.keeping.until_ms.take().is_some() {
+        if self.failover.until_ms.take().is_some() {
             self.disconnect_all(Service::Waiting);
         }
     }
@@ -341,13 +343,13 @@ impl Core {
     pub(super) fn check_step(&mut self, step: &DiskStep) {
         let replaces_tree = match step {
             DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
-            DiskStep::Truncate(to) => to.zxid < self.keeping.committed,
+            DiskStep::Truncate(to) => to.zxid < self.failover.committed,
             DiskStep::SaveAccepted(_)
             | DiskStep::AnnounceEpoch(_)
             | DiskStep::CommitEpoch(_)
             | DiskStep::Barrier(_) => false,
         };
-        if self.keeping.until_ms.is_some() && replaces_tree && !mutant!(KeptOverSnapshot) {
+        if self.failover.until_ms.is_some() && replaces_tree && !mutant!(KeptOverSnapshot) {
             self.disconnect_all(Service::Waiting);
         }
     }
@@ -357,8 +359,8 @@ impl Core {
 impl Core {
     /// Holds a request to open or resume a session, or refuses it if clients do not wait here.
     pub(super) fn hold_session_request(&mut self, connection: ConnId, request: Input) {
-        match self.keeping.until_ms {
-            Some(_) => self.keeping.session_requests.push(request),
+        match self.failover.until_ms {
+            Some(_) => self.failover.session_requests.push(request),
             None => self.close(connection),
         }
     }
@@ -367,8 +369,8 @@ impl Core {
     /// client is still connected.
     #[inline]
     pub(super) fn must_wait(&self, write: &Write) -> bool {
-        (!self.keeping.held.is_empty() && self.keeping.held.contains_key(&write.connection))
-            || self.clients.is_unproven(write.session)
+        (!self.failover.held.is_empty() && self.failover.held.contains_key(&write.connection))
+            || self.clients.is_unconfirmed(write.session)
     }
 
     pub(super) fn hold(&mut self, write: Write) {
@@ -377,10 +379,10 @@ impl Core {
             self.forget_write(connection);
             return self.close(connection);
         }
-        let is_first = !self.keeping.held.contains_key(&connection);
-        self.keeping.held.entry(connection).or_default().push(Held::Write {
+        let is_first = !self.failover.held.contains_key(&connection);
+        self.failover.held.entry(connection).or_default().push(Held::Write {
             write,
-            is_again: false,
+            is_resent: false,
             is_suspect: false,
         });
         if is_first && matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
@@ -390,7 +392,7 @@ impl Core {
 
     /// Returns the writes of a connection that wait for its front's answer.
     pub(super) fn held_writes(&self, connection: ConnId) -> impl Iterator<Item = &Write> {
-        self.keeping.held.get(&connection).into_iter().flatten().filter_map(|held| match held {
+        self.failover.held.get(&connection).into_iter().flatten().filter_map(|held| match held {
             Held::Write { write, .. } => Some(write),
             Held::Dropped | Held::Answer(_) => None,
         })
@@ -414,11 +416,11 @@ impl Core {
         if let Role::Learning(learning) = &mut self.role {
             learning.abandon(session, connection);
         }
-        self.keeping.session_requests.retain(
+        self.failover.session_requests.retain(
             |request| !matches!(request, Input::ReopenSession { connection: of, .. } if *of == connection),
         );
-        if !self.keeping.held.is_empty()
-            && let Some(held) = self.keeping.held.remove(&connection)
+        if !self.failover.held.is_empty()
+            && let Some(held) = self.failover.held.remove(&connection)
         {
             held.iter().for_each(|_| self.forget_write(connection));
         }
@@ -430,7 +432,7 @@ impl Core {
     /// Returns whether a transaction of the next leader's history is that of the oldest undecided
     /// write. If so, the entries before that write are answered.
     pub(super) fn is_settled_by(&mut self, zxid: Zxid, header: &TxnHeader, payload: &[u8]) -> bool {
-        self.keeping.committed = zxid;
+        self.failover.committed = zxid;
         let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
         let Some(at) = self.in_flight.iter().position(is_open) else { return false };
         let entry = &self.in_flight[at];
@@ -441,12 +443,12 @@ impl Core {
             // count from 1 on each connection.
             _ => {
                 entry.txn_id() == (SessionId(header.client_id), header.cxid)
-                    && txn_match::fits(entry.op(), &entry.body, payload)
+                    && txn_match::matches_txn(entry.op(), &entry.body, payload)
             }
         };
         // The request went to the leader of one epoch. A lookalike in another epoch is a later
         // request of a client that has moved.
-        if !is_its_txn || i64::from(zxid.epoch()) != self.keeping.epoch {
+        if !is_its_txn || i64::from(zxid.epoch()) != self.failover.epoch {
             return false;
         }
         // The leader got each earlier `sync` before it proposed this write. So everything that
@@ -467,11 +469,11 @@ impl Core {
         // that link, though. So a `sync` on the new link flushes its queue: what is not committed
         // here when the answer comes never will be.
         let is_same_leader =
-            self.keeping.until_ms.is_some() && self.zab.epoch() == self.keeping.epoch;
+            self.failover.until_ms.is_some() && self.zab.epoch() == self.failover.epoch;
         // A promoted observer is the exception: the link of its former master is still read, and
         // still owns its sessions.
         if is_same_leader
-            && !self.keeping.was_fed
+            && !self.failover.used_observer_master
             && self.zab.settles_by_sync()
             && !self.is_settled()
         {
@@ -493,56 +495,56 @@ impl Core {
     /// Begins a term. Kept clients are disconnected if one of their requests might still be
     /// committed elsewhere (`settled-first`).
     pub(super) fn settle(&mut self) {
-        if self.keeping.until_ms.is_some() && !self.is_settled() {
+        if self.failover.until_ms.is_some() && !self.is_settled() {
             // The next report must still name their sessions. The clients were answered until now,
             // so the leader has to count their timeouts from here.
             let touched = self.clients.take_touched();
             self.disconnect_all(Service::Waiting);
             self.clients.restore_touched(touched);
         }
-        self.keeping.epoch = self.zab.epoch();
-        self.keeping.was_fed = self.zab.is_fed();
+        self.failover.epoch = self.zab.epoch();
+        self.failover.used_observer_master = self.zab.uses_observer_master();
     }
 
     /// Returns whether the local history shows the outcome of every request in flight
     /// (`settled-first`).
     fn is_settled(&self) -> bool {
-        if self.keeping.is_reloaded {
+        if self.failover.is_reloaded {
             // There are no such requests (`stopped-quiet`). But a new leader expects no kept
             // clients behind an observer master, and would not wait for their report.
-            return !self.zab.is_fed() || self.zab.epoch() == self.keeping.epoch;
+            return !self.zab.uses_observer_master() || self.zab.epoch() == self.failover.epoch;
         }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
         // quorum has the history of a later epoch, nothing more of d can be committed. Before that,
         // the old leader may still commit the request, and resending it would execute it twice.
-        let is_later_epoch = self.zab.epoch() > self.keeping.epoch;
+        let is_later_epoch = self.zab.epoch() > self.failover.epoch;
         (is_later_epoch && self.zab.settles_requests()) || mutant!(SettledEarly)
     }
 
     /// Serves the kept clients again.
     pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
         debug_assert!(
-            self.in_flight.is_empty() || self.keeping.epoch == self.zab.epoch(),
+            self.in_flight.is_empty() || self.failover.epoch == self.zab.epoch(),
             "settled-first: requests of epoch {} are unsettled",
-            self.keeping.epoch
+            self.failover.epoch
         );
-        self.keeping.until_ms = None;
-        self.keeping.ends.clear();
-        self.keeping.patience_ms = WITHOUT_PROSPECT_MS;
+        self.failover.until_ms = None;
+        self.failover.ends.clear();
+        self.failover.isolation_timeout_ms = WITHOUT_PROSPECT_MS;
         self.outputs.push_back(Output::Serve(Service::Full));
-        self.let_in();
-        self.keeping.is_reloaded = false;
+        self.admit_waiting();
+        self.failover.is_reloaded = false;
         self.clients.begin_term();
         // Requests in flight are older than those held during the election, so they go first.
-        let later = std::mem::take(&mut self.keeping.held);
+        let later = std::mem::take(&mut self.failover.held);
         for entry in std::mem::take(&mut self.in_flight) {
             self.hold_again(entry);
         }
         for (connection, held) in later {
-            self.keeping.held.entry(connection).or_default().extend(held);
+            self.failover.held.entry(connection).or_default().extend(held);
         }
         debug_assert!(self.in_flight.is_empty(), "done-once: a request is both held and in flight");
-        for request in std::mem::take(&mut self.keeping.session_requests) {
+        for request in std::mem::take(&mut self.failover.session_requests) {
             match request {
                 Input::OpenSession { connection, timeout_ms } => {
                     self.open_by_role(now, tree, connection, timeout_ms)
@@ -555,13 +557,13 @@ impl Core {
         }
         // A client may have closed its connection and moved on while the close is still unread.
         // Only its front can tell, so nothing is resent before it has checked (`newest-home`).
-        for connection in self.keeping.held.keys().copied().collect::<Vec<_>>() {
+        for connection in self.failover.held.keys().copied().collect::<Vec<_>>() {
             self.ask_if_open(connection);
         }
     }
 
     /// Admits the waiting clients once everything committed is applied.
-    pub(super) fn let_in(&mut self) {
+    pub(super) fn admit_waiting(&mut self) {
         self.add_commit(Commit { outcome: Outcome::LetIn, origin: None, close: None });
     }
 
@@ -581,7 +583,7 @@ impl Core {
             if let Ok(CreateSessionTxn { time_out: timeout_ms }) =
                 CreateSessionTxn::read(&mut Reader::new(&entry.body))
             {
-                self.keeping.session_requests.push(Input::OpenSession { connection, timeout_ms });
+                self.failover.session_requests.push(Input::OpenSession { connection, timeout_ms });
             }
             return;
         }
@@ -591,25 +593,23 @@ impl Core {
         // `handed-on-once`: the request may be the reason why the last leader has failed. Resent
         // without a limit, it would bring down one leader after the other. A large one is the most
         // likely to cause a crash. It does not cause silence, since heartbeats bypass requests.
-        let was_handed_on = entry.was_handed_on && !mutant!(HandedOnAgain);
-        let (may_hand_on, is_suspect) = match self.keeping.cause {
-            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => {
-                (true, was_handed_on)
-            }
-            Some(ElectionCause::Silence) => (!was_handed_on, true),
-            _ => (!was_handed_on && entry.bytes() <= MAX_RESENT_BYTES, true),
+        let was_resent = entry.was_resent && !mutant!(HandedOnAgain);
+        let (may_hand_on, is_suspect) = match self.failover.cause {
+            Some(ElectionCause::HandOver) if !mutant!(TransferBlamesRequests) => (true, was_resent),
+            Some(ElectionCause::Silence) => (!was_resent, true),
+            _ => (!was_resent && entry.bytes() <= MAX_RESENT_BYTES, true),
         };
-        debug_assert!(is_suspect || !was_handed_on, "handed-on-once: a failed leader is forgotten");
+        debug_assert!(is_suspect || !was_resent, "handed-on-once: a failed leader is forgotten");
         let held = match entry.awaits {
             Awaits::Txn(_) | Awaits::Forwarded if !may_hand_on => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
-                Held::Write { write: entry.into_write(), is_again: true, is_suspect }
+                Held::Write { write: entry.into_write(), is_resent: true, is_suspect }
             }
             Awaits::Turn(_) | Awaits::Refused(_) | Awaits::Synced | Awaits::Returned(_) => {
                 Held::Answer(entry)
             }
         };
-        self.keeping.held.entry(connection).or_default().push(held);
+        self.failover.held.entry(connection).or_default().push(held);
     }
 
     /// Resends the held requests of a connection that its front has confirmed open.
@@ -618,7 +618,7 @@ impl Core {
             return;
         }
         let is_dropped = |held: &Held| matches!(held, Held::Dropped);
-        if self.keeping.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
+        if self.failover.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
             // The requests stay here until the connection has closed, so that none behind the
             // dropped one is executed.
             info!(
@@ -627,7 +627,7 @@ impl Core {
             );
             return self.close(connection);
         }
-        let Some(held) = self.keeping.held.remove(&connection) else { return };
+        let Some(held) = self.failover.held.remove(&connection) else { return };
         let session = held.first().and_then(|held| match held {
             Held::Write { write, .. } => Some(write.session),
             Held::Answer(entry) => Some(entry.session),
@@ -636,12 +636,12 @@ impl Core {
         let Some(session) = session else { return };
         // `newest-home`: during the election the client may have given up this connection, moved to
         // another server and written there. Its older writes here would undo the newer ones.
-        let has_strayed = self.clients.has_strayed(session) && !mutant!(StrayedClientWrites);
-        if !self.is_here(session, connection) || has_strayed {
+        let is_superseded = self.clients.is_superseded(session) && !mutant!(StrayedClientWrites);
+        if !self.is_here(session, connection) || is_superseded {
             held.iter().for_each(|_| self.forget_write(connection));
             return self.close(connection);
         }
-        debug_assert!(self.keeping.until_ms.is_none(), "settled-first: the failover is not over");
+        debug_assert!(self.failover.until_ms.is_none(), "settled-first: the failover is not over");
         self.clients.prove(session);
         // `owner-follows`: a new leader knows no owner until a session's first write.
         if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
@@ -650,20 +650,20 @@ impl Core {
         }
         for held in held {
             match held {
-                Held::Write { write, is_again, is_suspect } => {
-                    self.cxids.set_handed_on(is_again);
-                    self.counts.handed_on += u64::from(is_again);
+                Held::Write { write, is_resent, is_suspect } => {
+                    self.cxids.set_resent(is_resent);
+                    self.counts.handed_on += u64::from(is_resent);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
                     self.in_flight
                         .range_mut(before..)
-                        .for_each(|entry| entry.was_handed_on = is_suspect);
+                        .for_each(|entry| entry.was_resent = is_suspect);
                 }
                 Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),
             }
         }
-        self.cxids.set_handed_on(false);
+        self.cxids.set_resent(false);
     }
 
     /// Stores the request of the latest proposal, in case it must be resent to a new leader.

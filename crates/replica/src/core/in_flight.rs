@@ -38,7 +38,7 @@ pub(super) struct InFlight {
     /// The cxid in the request's transaction.
     pub cxid: i32,
     /// An earlier leader has failed while it had the request.
-    pub was_handed_on: bool,
+    pub was_resent: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,
     /// Lookups and digests cached from preparing the transaction on this server.
@@ -54,14 +54,14 @@ pub(super) struct InFlight {
 impl InFlight {
     /// Creates an entry for which no client of this server waits.
     pub fn new(session: SessionId, awaits: Awaits) -> Self {
-        let (body, was_handed_on) = (Bytes::new(), false);
+        let (body, was_resent) = (Bytes::new(), false);
         Self {
             session,
             awaits,
             body,
             identities: None,
             cxid: 0,
-            was_handed_on,
+            was_resent,
             origin: None,
             plan: None,
             opens: None,
@@ -85,7 +85,7 @@ impl InFlight {
             body,
             identities: None,
             cxid: 0,
-            was_handed_on: false,
+            was_resent: false,
             origin,
             plan,
             opens: None,

@@ -20,7 +20,7 @@ pub(super) enum Held {
 impl Core {
     /// Queues a request that needs a transaction during a leadership transfer. Returns other
     /// inputs.
-    pub(super) fn hold_back(&mut self, input: Input) -> Option<Input> {
+    pub(super) fn defer_during_transfer(&mut self, input: Input) -> Option<Input> {
         let is_held = match input {
             Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. } => true,
             // It releases the writes of a kept client.
@@ -37,9 +37,12 @@ impl Core {
         None
     }
 
-    /// Like [`Self::hold_back`], for requests from learners. One may arrive just as the transfer is
-    /// aborted, and must not overtake those that are still queued.
-    pub(super) fn hold_back_learner(&mut self, request: LearnerRequest) -> Option<LearnerRequest> {
+    /// Like [`Self::defer_during_transfer`], for requests from learners. One may arrive just as the
+    /// transfer is aborted, and must not overtake those that are still queued.
+    pub(super) fn defer_learner_during_transfer(
+        &mut self,
+        request: LearnerRequest,
+    ) -> Option<LearnerRequest> {
         if (!self.zab.is_draining() && self.held.is_empty())
             || matches!(request, LearnerRequest::Touch(..))
         {

@@ -6,7 +6,7 @@ use super::downgrade::Downgrade;
 use super::expiry::Expiry;
 use super::preparer::{ClientWrite, NextTxn, Preparer};
 use super::role::Leader;
-use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
+use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, allocate_session_id};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::refusals::Reason;
 use crate::request::{ConnId, Now, Write};
@@ -77,7 +77,8 @@ impl Core {
         let mut sessions = SessionTracker::new(self.options.tick_ms);
         for (session, timeout_ms) in tree.sessions() {
             sessions.open(now.mono_ms, session, timeout_ms, None);
-            let from_ms = self.zab.first_count_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
+            let from_ms =
+                self.zab.session_timer_start_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
             sessions.defer(session, sessions.deadline(from_ms, timeout_ms));
         }
         // A client that was kept here may have resumed its session with a longer timeout.
@@ -122,7 +123,7 @@ impl Core {
             waiting.push(request);
             return;
         }
-        let Some(request) = self.hold_back_learner(request) else { return };
+        let Some(request) = self.defer_learner_during_transfer(request) else { return };
         match request {
             LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
             LearnerRequest::Touch(learner, sessions) => self.take_report(now, learner, sessions),
@@ -175,7 +176,7 @@ impl Core {
             }
             Some(OpKind::Write(_)) => match self.check_forwarded_session(link, session) {
                 Err(error) => self.propose_error(now, session, cxid, error, None),
-                Ok(()) if op.is_keepers() && !self.leader_knows(op, body) => {
+                Ok(()) if op.is_keepers() && !self.leader_supports(op, body) => {
                     self.propose_error(now, session, cxid, ErrorCode::UNIMPLEMENTED, None)
                 }
                 Ok(()) => {
@@ -266,7 +267,8 @@ impl Core {
             self.log_disk_full(now, SessionId::NONE);
             return self.close(connection);
         }
-        let session = draw_session(&mut self.next_session, |id| self.role.session(id).is_some());
+        let session =
+            allocate_session_id(&mut self.next_session, |id| self.role.session(id).is_some());
         self.role.leading().sessions.open(
             now.mono_ms,
             session,

@@ -5,7 +5,7 @@
 //! cxid and content match.
 
 use super::downgrade::Downgrade;
-use super::{Awaits, Core, InFlight, Role, draw_session};
+use super::{Awaits, Core, InFlight, Role, allocate_session_id};
 use crate::apply::{Commit, Origin, Outcome};
 use crate::request::{ConnId, Identities, MultiRequest, Now, Write, WriteRequest, read_multi};
 use crate::txn_match;
@@ -62,7 +62,7 @@ impl Core {
     ) {
         let is_taken =
             |id| tree.session_timeout_ms(id).is_some() || self.clients.connection(id).is_some();
-        let session = draw_session(&mut self.next_session, is_taken);
+        let session = allocate_session_id(&mut self.next_session, is_taken);
         self.clients.attach(session, connection, Zxid::ZERO, timeout_ms);
         self.clients.touch(session, timeout_ms);
         let mut body = Vec::new();
@@ -163,8 +163,8 @@ impl Core {
             self.answer(ErrorCode::SESSION_MOVED, origin);
             return self.close(connection);
         }
-        if op.is_keepers() && !self.leader_knows(op, &body) {
-            return self.withhold(origin);
+        if op.is_keepers() && !self.leader_supports(op, &body) {
+            return self.reject_unsupported(origin);
         }
         if !can_be_decoded(op, &body, self.options.max_length) {
             warn!("Failed to process a request of session {session}: malformed request");
@@ -186,7 +186,7 @@ impl Core {
         awaits: Awaits,
     ) {
         debug_assert!(
-            !origin.op.is_keepers() || self.leader_knows(origin.op, &body),
+            !origin.op.is_keepers() || self.leader_supports(origin.op, &body),
             "only-to-speakers: the leader does not support {:?}",
             origin.op
         );
@@ -222,17 +222,18 @@ impl Core {
         let is_next = |entry: &InFlight| {
             matches!(entry.awaits, Awaits::Forwarded) && entry.txn_id() == (session, header.cxid)
         };
-        let is_ours = match self.role {
+        let is_oxkeeper = match self.role {
             Role::Learning(_) => self.in_flight.front().is_some_and(is_next),
             _ => self.is_settled_by(zxid, &header, &payload),
         };
-        let entry = if is_ours { self.in_flight.pop_front() } else { None };
+        let entry = if is_oxkeeper { self.in_flight.pop_front() } else { None };
         let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opens.is_some());
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
         // A ZooKeeper server uses the client's xids as cxids even after the session has moved
         // there, so session and cxid can match by accident.
-        let is_strange =
-            entry.as_ref().is_some_and(|entry| !txn_match::fits(entry.op(), &entry.body, &payload));
+        let is_strange = entry
+            .as_ref()
+            .is_some_and(|entry| !txn_match::matches_txn(entry.op(), &entry.body, &payload));
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
         let mut close = origin.take_if(|_| is_moved || is_strange).map(|origin| origin.connection);

@@ -3,7 +3,7 @@
 //! enabled, the first ephemeral node makes a session global.
 
 use super::expiry::EXPIRY_WORK;
-use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, draw_session};
+use super::{Awaits, Core, InFlight, LocalSessions, Output, Role, allocate_session_id};
 use crate::apply::Origin;
 use crate::inbox::Item;
 use crate::request::{ConnId, Now, creates_ephemeral};
@@ -27,7 +27,7 @@ impl Core {
                 || self.role.session(id).is_some()
                 || tree.session_timeout_ms(id).is_some()
         };
-        let session = draw_session(&mut self.next_session, is_taken);
+        let session = allocate_session_id(&mut self.next_session, is_taken);
         self.local.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
         let item = Item::Session {
             connection,

@@ -87,7 +87,7 @@ pub struct Core {
     role: Role,
     /// Clients of a learner, and on a leader those kept across its election.
     clients: Clients,
-    keeping: Failover,
+    failover: Failover,
     cxids: Cxids,
     dialect: Arc<crate::clickhouse::Dialect>,
     /// Sessions of this server's clients that no other server knows.
@@ -144,7 +144,7 @@ impl Core {
             zab,
             role: Role::Looking,
             clients: Clients::default(),
-            keeping: Failover::default(),
+            failover: Failover::default(),
             cxids: Cxids::default(),
             dialect: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
@@ -236,7 +236,7 @@ impl Core {
 
     /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
     /// with the bytes that their paths take now, and the limit. Only a leader counts them.
-    pub fn crowded_sessions(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
+    pub fn sessions_near_ephemeral_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().crowded())
     }
 
@@ -320,7 +320,7 @@ impl Core {
     fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
         if !self.zab.is_draining() {
             self.dispatch(now, tree, input);
-        } else if let Some(input) = self.hold_back(input) {
+        } else if let Some(input) = self.defer_during_transfer(input) {
             self.dispatch(now, tree, input);
         }
         self.finish_input(now, tree);
@@ -617,7 +617,7 @@ impl Core {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
-            ClientEvent::Disowned { session } => self.clients.disown(session),
+            ClientEvent::Disowned { session } => self.clients.mark_moved(session),
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {
                 self.learner_request(
@@ -691,7 +691,7 @@ impl Core {
 
 /// Takes the next free session id. Ids begin with the time of the start, but clocks may be set
 /// back, so a living session may already have one of them.
-fn draw_session(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
+fn allocate_session_id(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
     while *next == SessionId::NONE || is_taken(*next) {
         *next = next.next();
     }

@@ -36,7 +36,7 @@ impl Core {
             self.role = Role::ReadOnly;
             self.review_dialect(tree);
             self.outputs.push_back(Output::Serve(Service::ReadOnly));
-            self.let_in();
+            self.admit_waiting();
         }
     }
 

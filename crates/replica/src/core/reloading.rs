@@ -58,7 +58,7 @@ impl Core {
             cxid_counter: self.cxids.counter(),
             sessions,
             heard,
-            bars: Vec::new(),
+            bans: Vec::new(),
             paths: Default::default(),
             connections: Vec::new(),
             extra: Vec::new(),
@@ -104,7 +104,7 @@ impl Core {
 
     /// Fills in the core's fields of an exported connection. Returns false if its session has
     /// closed or moved, so that the connection must not be exported.
-    pub(crate) fn describe(
+    pub(crate) fn export_connection(
         &self,
         tree: &Tree,
         state: &State,
@@ -113,7 +113,7 @@ impl Core {
     ) -> bool {
         let session = connection.session;
         connection.since = self.clients.since(session).unwrap_or(self.zab.last_logged());
-        connection.has_strayed = self.clients.has_strayed(session);
+        connection.is_superseded = self.clients.is_superseded(session);
         connection.is_resumed = self.cxids.is_resumed(id);
         if let (Serving::Member(tenure), None) = (state.serving, self.local.get(session)) {
             let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
@@ -240,7 +240,7 @@ impl Core {
                 self.clients.attach(session, id, connection.since, timeout_ms);
                 // The first report names all kept sessions, as after an election.
                 self.clients.touch(session, timeout_ms);
-                self.clients.restore_strayed(session, connection.has_strayed);
+                self.clients.restore_strayed(session, connection.is_superseded);
                 if tenure.base_ms == UNLIMITED {
                     self.keep_until(session, connection.deadline_ms);
                 }

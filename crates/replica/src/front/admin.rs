@@ -65,9 +65,9 @@ impl AdminRequest {
 #[derive(Default)]
 pub(super) struct AdminState {
     /// Queues an admin request without blocking, or returns false.
-    desk: Option<Box<dyn Fn(AdminRequest) -> bool + Send>>,
+    handler: Option<Box<dyn Fn(AdminRequest) -> bool + Send>>,
     /// Banned sessions. Bounded by the number of `endsession` commands in progress in the ensemble.
-    bars: BTreeMap<SessionId, Ban>,
+    bans: BTreeMap<SessionId, Ban>,
 }
 
 #[derive(Default)]
@@ -78,9 +78,10 @@ struct Ban {
 }
 
 impl Front {
-    /// Passes inquiries to `desk` from now on. It must not block, and returns false if it is busy.
-    pub fn take_inquiries(&mut self, desk: Box<dyn Fn(AdminRequest) -> bool + Send>) {
-        self.on_call.desk = Some(desk);
+    /// Passes inquiries to `handler` from now on. It must not block, and returns false if it is
+    /// busy.
+    pub fn set_admin_handler(&mut self, handler: Box<dyn Fn(AdminRequest) -> bool + Send>) {
+        self.on_call.handler = Some(handler);
     }
 
     /// Returns whether a `whoAmI` with this body is answered as an inquiry. Behind unanswered
@@ -88,7 +89,7 @@ impl Front {
     #[cold]
     pub(super) fn is_inquiry(&self, slot: u32, body: &[u8]) -> bool {
         let is_first = self.flow.pipeline(slot).len() == 0;
-        body.starts_with(MARK) && self.on_call.desk.is_some() && is_first
+        body.starts_with(MARK) && self.on_call.handler.is_some() && is_first
     }
 
     #[cold]
@@ -107,7 +108,7 @@ impl Front {
         };
         let error = if text.len() > MAX_BYTES {
             ErrorCode::BAD_ARGUMENTS
-        } else if !self.on_call.desk.as_ref().is_some_and(|desk| desk(inquiry())) {
+        } else if !self.on_call.handler.as_ref().is_some_and(|handler| handler(inquiry())) {
             ErrorCode::THROTTLED_OP
         } else {
             // Later reads are parked as behind a write, so pings still keep the session alive.
@@ -131,27 +132,27 @@ impl Front {
 
     /// Bans reconnects to a session for some time. Returns whether a client has tried since the
     /// last call.
-    pub fn bar(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
-        self.on_call.bars.retain(|_, bar| bar.until_ms > now.mono_ms);
-        let bar = self.on_call.bars.entry(session).or_default();
-        bar.until_ms = now.mono_ms + for_ms;
-        std::mem::take(&mut bar.has_returned)
+    pub fn ban(&mut self, now: Now, session: SessionId, for_ms: u64) -> bool {
+        self.on_call.bans.retain(|_, ban| ban.until_ms > now.mono_ms);
+        let ban = self.on_call.bans.entry(session).or_default();
+        ban.until_ms = now.mono_ms + for_ms;
+        std::mem::take(&mut ban.has_returned)
     }
 
     /// Returns the banned sessions, each with the time at which its ban expires.
-    pub(crate) fn bars(&self) -> impl Iterator<Item = (SessionId, u64)> {
-        self.on_call.bars.iter().map(|(session, bar)| (*session, bar.until_ms))
+    pub(crate) fn bans(&self) -> impl Iterator<Item = (SessionId, u64)> {
+        self.on_call.bans.iter().map(|(session, ban)| (*session, ban.until_ms))
     }
 
     /// Returns whether the connection may not resume this session. Once the session has ended, its
     /// client is let through to learn that.
-    pub(super) fn is_barred(&mut self, context: &Context<'_>, session: SessionId) -> bool {
-        let Some(bar) = self.on_call.bars.get_mut(&session) else { return false };
+    pub(super) fn is_banned(&mut self, context: &Context<'_>, session: SessionId) -> bool {
+        let Some(ban) = self.on_call.bans.get_mut(&session) else { return false };
         let connection = &self.connections[context.slot as usize];
-        let is_barred = bar.until_ms > context.now.mono_ms
+        let is_banned = ban.until_ms > context.now.mono_ms
             && context.tree.session_timeout_ms(session).is_some()
             && !connection.identities.iter().any(is_closer);
-        bar.has_returned |= is_barred;
-        is_barred
+        ban.has_returned |= is_banned;
+        is_banned
     }
 }

@@ -75,7 +75,7 @@ impl Front {
     pub fn identify(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
         identities.into_iter().for_each(|identity| add_identity(known, identity));
-        self.tell_witness(slot, super::session_listener::SessionEvent::Identified);
+        self.notify_session_listener(slot, super::session_listener::SessionEvent::Identified);
     }
 
     /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
@@ -113,7 +113,10 @@ impl Front {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
                 if connection.identities.len() > known {
-                    self.tell_witness(slot, super::session_listener::SessionEvent::Identified);
+                    self.notify_session_listener(
+                        slot,
+                        super::session_listener::SessionEvent::Identified,
+                    );
                 }
                 frame::header(context.out, xid, 0, ErrorCode::OK);
                 self.stats.add_size(HEADER_BYTES);
@@ -142,7 +145,7 @@ impl Front {
     }
 
     /// Refuses a request of a client that lacks the identity that `enforce.auth.schemes` asks for.
-    pub(super) fn refuse_stranger(&mut self, context: &mut Context<'_>, xid: i32) -> Flow {
+    pub(super) fn reject_unauthenticated(&mut self, context: &mut Context<'_>, xid: i32) -> Flow {
         let connection = &mut self.connections[context.slot as usize];
         let schemes: Vec<&str> =
             connection.identities.iter().map(|identity| &*identity.scheme).collect();
@@ -202,14 +205,14 @@ impl Front {
     }
 
     /// Returns the steps that may wait for files. The caller takes them, runs them on another thread,
-    /// and passes them to [`Front::finish_login_step`]. Their connections are paused meanwhile.
+    /// and passes them to [`Front::finish_sasl_step`]. Their connections are paused meanwhile.
     #[inline]
-    pub fn login_steps(&mut self) -> &mut Vec<SaslStep> {
+    pub fn sasl_steps(&mut self) -> &mut Vec<SaslStep> {
         &mut self.exchanges.blocking
     }
 
     /// Replies to the client after another thread has run a step, and resumes reading.
-    pub fn finish_login_step(&mut self, step: SaslStep, outlets: &mut impl Outlets) {
+    pub fn finish_sasl_step(&mut self, step: SaslStep, outlets: &mut impl Outlets) {
         let SaslStep { connection: id, xid, mechanism, result, .. } = step;
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;

@@ -92,7 +92,7 @@ impl Front {
     /// Takes the tokens for a request, and returns whether it has to wait for them.
     fn exceeds_rate(&mut self, now: Now, tree: &Tree, slot: u32, frame: &[u8]) -> bool {
         let Some((op, body)) = split(frame) else { return false };
-        let Some(op) = self.meaning(slot, op, body) else { return false };
+        let Some(op) = self.internal_op(slot, op, body) else { return false };
         let connection = &mut self.connections[slot as usize];
         let wait_ms = self.flow.take_tokens(now.mono_ms, tree, connection.client(slot), op, body);
         connection.stats.delayed_ms += wait_ms;

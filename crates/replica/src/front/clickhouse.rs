@@ -35,12 +35,12 @@ pub(super) struct Keeper {
 impl Front {
     /// Gives the front the state of the dialect, which it shares with the core. Without this call
     /// the dialect is off.
-    pub fn speak(&mut self, dialect: Arc<Dialect>) {
+    pub fn set_dialect(&mut self, dialect: Arc<Dialect>) {
         self.keeper.dialect = dialect;
     }
 
     /// Returns the flags that a connection has read.
-    pub fn keeper_mark(&self, slot: u32) -> Features {
+    pub fn keeper_features(&self, slot: u32) -> Features {
         self.connections[slot as usize].keeper
     }
 
@@ -48,7 +48,7 @@ impl Front {
     /// request may be longer.
     #[inline]
     pub fn max_multi_read_bytes(&self, slot: u32, max_buffer_bytes: usize) -> usize {
-        if self.keeper_mark(slot).contains(Features::MULTI_READ) {
+        if self.keeper_features(slot).contains(Features::MULTI_READ) {
             max_buffer_bytes.max(MAX_MULTI_READ_BYTES)
         } else {
             max_buffer_bytes
@@ -58,7 +58,7 @@ impl Front {
     /// Returns whether a frame is a multi-read of the dialect.
     pub fn is_keeper_multi_read(&self, slot: u32, frame: &[u8]) -> bool {
         let header = RequestHeader::read(&mut Reader::new(frame));
-        self.keeper_mark(slot).contains(Features::MULTI_READ)
+        self.keeper_features(slot).contains(Features::MULTI_READ)
             && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
     }
 
@@ -80,7 +80,7 @@ impl Front {
     pub(super) fn may_be_keepers(&self, slot: u32, op: OpCode, body: &[u8]) -> bool {
         match op {
             OpCode::GET_DATA => body == FLAGS_REQUEST,
-            OpCode::MULTI | OpCode::MULTI_READ => !self.keeper_mark(slot).is_empty(),
+            OpCode::MULTI | OpCode::MULTI_READ => !self.keeper_features(slot).is_empty(),
             _ => op.is_keepers(),
         }
     }
@@ -95,7 +95,7 @@ impl Front {
         body: &[u8],
     ) -> Option<OpCode> {
         if op != OpCode::GET_DATA {
-            return self.meaning(context.slot, op, body);
+            return self.internal_op(context.slot, op, body);
         }
         let features = self.keeper.dialect.offer(context.tree).features;
         if features.is_empty() {
@@ -107,8 +107,8 @@ impl Front {
 
     /// Returns the internal opcode for a request, given the connection's feature flags; `None` if
     /// it is unsupported.
-    pub(super) fn meaning(&self, slot: u32, op: OpCode, body: &[u8]) -> Option<OpCode> {
-        let mark = self.keeper_mark(slot);
+    pub(super) fn internal_op(&self, slot: u32, op: OpCode, body: &[u8]) -> Option<OpCode> {
+        let mark = self.keeper_features(slot);
         let has = |needed: Features| !needed.is_empty() && mark.contains(needed);
         match op {
             OpCode::MULTI_READ if has(Features::MULTI_READ) => Some(OpCode::KEEPER_MULTI_READ),

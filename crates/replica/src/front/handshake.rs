@@ -178,7 +178,7 @@ impl Front {
             self.count_sent(context.slot);
             return Flow::Close;
         }
-        if self.is_barred(context, session) {
+        if self.is_banned(context, session) {
             return Flow::Drop;
         }
         let connection = &mut self.connections[context.slot as usize];
@@ -226,7 +226,7 @@ impl Front {
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outlets.resume(id.slot);
-            self.tell_witness(id.slot, super::session_listener::SessionEvent::Connected);
+            self.notify_session_listener(id.slot, super::session_listener::SessionEvent::Connected);
         } else {
             info!(
                 "Invalid session {} for client {}, probably expired",

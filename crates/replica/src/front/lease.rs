@@ -132,7 +132,7 @@ fn is_returning(request: &[u8]) -> bool {
 
 impl Front {
     /// Enables lease enforcement, for an ensemble member.
-    pub fn obey(&mut self, lease: Arc<Lease>) {
+    pub fn set_lease(&mut self, lease: Arc<Lease>) {
         self.lease = LeaseView { lease: Some(lease), due_ms: 0, ..LeaseView::default() };
     }
 

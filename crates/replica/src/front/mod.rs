@@ -166,7 +166,7 @@ pub struct Front {
 /// The optional logs of what clients do.
 struct Logs {
     audit: Option<Auditor>,
-    witness: Option<Arc<dyn session_listener::SessionListener>>,
+    session_listener: Option<Arc<dyn session_listener::SessionListener>>,
     /// Slower requests are logged.
     slow_above_ms: u64,
 }
@@ -239,7 +239,7 @@ impl Front {
             keeper: Default::default(),
             on_call: Default::default(),
             stats: FrontStats::default(),
-            logs: Logs { audit: None, witness: None, slow_above_ms: u64::MAX },
+            logs: Logs { audit: None, session_listener: None, slow_above_ms: u64::MAX },
             gates: LogLimiters::default(),
             scratch: Scratch::default(),
         }
@@ -363,7 +363,7 @@ impl Front {
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
         if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
-            self.tell_witness(slot, session_listener::SessionEvent::Disconnected);
+            self.notify_session_listener(slot, session_listener::SessionEvent::Disconnected);
         }
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];

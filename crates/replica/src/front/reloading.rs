@@ -39,7 +39,7 @@ impl Front {
 
     /// Returns whether a SASL exchange is in progress. Its state cannot be exported, so the caller
     /// keeps reading the connection.
-    pub fn is_logging_in(&self, slot: u32) -> bool {
+    pub fn is_authenticating(&self, slot: u32) -> bool {
         self.exchanges.is_unfinished(slot)
     }
 
@@ -48,15 +48,15 @@ impl Front {
         self.connections.iter().zip(0..).all(|(connection, slot)| {
             connection.stage == Stage::Free
                 || connection.is_hidden
-                || (!self.is_in_flight(slot) && self.can_be_carried(slot))
+                || (!self.is_in_flight(slot) && self.is_exportable(slot))
         })
     }
 
-    fn can_be_carried(&self, slot: u32) -> bool {
+    fn is_exportable(&self, slot: u32) -> bool {
         let connection = &self.connections[slot as usize];
         matches!(connection.stage, Stage::Connect | Stage::Waiting | Stage::Open)
             && !connection.is_hidden
-            && !self.is_logging_in(slot)
+            && !self.is_authenticating(slot)
     }
 
     /// Checks that each client has got all its replies and events up to the state's last
@@ -96,11 +96,11 @@ impl Front {
 
     /// Returns the connections that can be exported, without watches and what the core knows.
     pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, reload::Connection)> {
-        let slots = (0..self.slot_count()).filter(|slot| self.can_be_carried(*slot));
-        slots.map(|slot| (self.id(slot), self.describe(slot)))
+        let slots = (0..self.slot_count()).filter(|slot| self.is_exportable(*slot));
+        slots.map(|slot| (self.id(slot), self.export_connection(slot)))
     }
 
-    fn describe(&self, slot: u32) -> reload::Connection {
+    fn export_connection(&self, slot: u32) -> reload::Connection {
         debug_assert!(
             !self.is_in_flight(slot) || mutant!(ReloadedInFlight),
             "stopped-quiet: an exported connection has a request in flight"
@@ -129,7 +129,7 @@ impl Front {
         } = self.connections[slot as usize];
         let (parked, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();
-        let unread = put_off(request.as_deref().into_iter().chain(delayed), &mut stats);
+        let unread = unprocessed_frames(request.as_deref().into_iter().chain(delayed), &mut stats);
         let parked = parked.map(|read| ParkedRead {
             xid: read.xid,
             op: read.op.into(),
@@ -146,9 +146,9 @@ impl Front {
             is_by_secure_port,
             knows_read_only,
             has_left,
-            is_login_over: self.exchanges.is_over(slot),
+            is_sasl_finished: self.exchanges.is_over(slot),
             is_resumed: false,
-            has_strayed: false,
+            is_superseded: false,
             offered: keeper.0.into(),
             identities: identities.to_vec(),
             watches: Vec::new(),
@@ -170,7 +170,10 @@ impl Front {
 
 /// Returns the received but unprocessed frames, in order. The new process counts them again, so
 /// they are subtracted from `stats`.
-fn put_off<'a>(requests: impl Iterator<Item = &'a [u8]>, stats: &mut ConnectionStats) -> Vec<u8> {
+fn unprocessed_frames<'a>(
+    requests: impl Iterator<Item = &'a [u8]>,
+    stats: &mut ConnectionStats,
+) -> Vec<u8> {
     let mut frames = Vec::new();
     for bytes in requests {
         frame::frame(&mut frames, |out| out.extend_from_slice(bytes));
@@ -190,12 +193,12 @@ impl Front {
         &mut self,
         now: Now,
         service: Option<Service>,
-        bars: &[(SessionId, u64)],
+        bans: &[(SessionId, u64)],
     ) {
         // The lease is enforced only while serving, and must already cover the imported output.
         self.service = service.unwrap_or(self.service);
-        for (session, until_ms) in bars {
-            self.bar(now, *session, until_ms.saturating_sub(now.mono_ms));
+        for (session, until_ms) in bans {
+            self.ban(now, *session, until_ms.saturating_sub(now.mono_ms));
         }
     }
 
@@ -233,7 +236,7 @@ impl Front {
         connection.identities = identities;
         connection.stats = from_numbers(&carried.statistics);
         self.flow.adopt(now.mono_ms, slot, parked);
-        if carried.is_login_over {
+        if carried.is_sasl_finished {
             self.exchanges.set_over(slot);
         }
         let mut watches = self.shared.change_watches();
@@ -261,7 +264,7 @@ fn to_numbers(stats: &ConnectionStats) -> Vec<u64> {
         stats.latency.total_ms,
         stats.latency.min_ms,
         stats.latency.max_ms,
-        stats.processor_ns,
+        stats.cpu_ns,
         stats.received_bytes,
         stats.sent_bytes,
         stats.delayed_ms,
@@ -280,7 +283,7 @@ fn from_numbers(numbers: &[u64]) -> ConnectionStats {
         last_response_ms: next(),
         last_latency_ms: next(),
         latency: Latency { count: next(), total_ms: next(), min_ms: next(), max_ms: next() },
-        processor_ns: next(),
+        cpu_ns: next(),
         received_bytes: next(),
         sent_bytes: next(),
         delayed_ms: next(),

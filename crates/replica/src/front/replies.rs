@@ -44,7 +44,7 @@ impl Front {
         while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
             outlets.out(slot);
         }
-        self.let_in(now, tree, outlets);
+        self.admit_waiting(now, tree, outlets);
         self.flow.resume_paused(|slot| outlets.resume(slot));
         self.flow.assert_invariants();
     }

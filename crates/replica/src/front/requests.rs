@@ -57,7 +57,7 @@ impl Front {
         if !self.schemes.admits(&self.connections[slot as usize].identities)
             && !matches!(op, OpCode::AUTH | OpCode::SASL)
         {
-            return self.refuse_stranger(context, xid);
+            return self.reject_unauthenticated(context, xid);
         }
         let flags;
         if self.may_be_keepers(slot, op, body) {
@@ -67,7 +67,7 @@ impl Front {
             op = translated;
             if op == OpCode::KEEPER_FLAGS {
                 // The answer is decided now, although the read may be parked.
-                flags = [self.keeper_mark(slot).0];
+                flags = [self.keeper_features(slot).0];
                 body = &flags;
             }
         }
@@ -294,7 +294,10 @@ impl Front {
         }));
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
-            self.tell_witness(context.slot, super::session_listener::SessionEvent::Closed);
+            self.notify_session_listener(
+                context.slot,
+                super::session_listener::SessionEvent::Closed,
+            );
             return Flow::Pause;
         }
         self.check_credit(context.slot)

@@ -23,7 +23,7 @@ pub enum SessionEvent {
 /// A listener for session events. It runs on the reactor thread and must not block.
 pub trait SessionListener: Send + Sync {
     /// Receives an event, with all identities of the connection.
-    fn see(
+    fn on_event(
         &self,
         what: SessionEvent,
         session: SessionId,
@@ -34,17 +34,22 @@ pub trait SessionListener: Send + Sync {
 
 impl Front {
     /// Sets the listener for session events.
-    pub fn set_witness(&mut self, witness: std::sync::Arc<dyn SessionListener>) {
-        self.logs.witness = Some(witness);
+    pub fn set_session_listener(&mut self, session_listener: std::sync::Arc<dyn SessionListener>) {
+        self.logs.session_listener = Some(session_listener);
     }
 
     #[cold]
-    pub(super) fn tell_witness(&self, slot: u32, what: SessionEvent) {
+    pub(super) fn notify_session_listener(&self, slot: u32, what: SessionEvent) {
         let connection = &self.connections[slot as usize];
-        if let Some(witness) = &self.logs.witness
+        if let Some(session_listener) = &self.logs.session_listener
             && connection.session != SessionId::NONE
         {
-            witness.see(what, connection.session, connection.peer, &connection.identities);
+            session_listener.on_event(
+                what,
+                connection.session,
+                connection.peer,
+                &connection.identities,
+            );
         }
     }
 }

@@ -30,7 +30,7 @@ pub struct ConnectionStats {
     pub latency: Latency,
     /// Time that its reactor has worked for it, nanoseconds: reading, answering, checking its
     /// writes, and sending.
-    pub processor_ns: u64,
+    pub cpu_ns: u64,
     /// Size of the received frames with their length fields.
     pub received_bytes: u64,
     /// Bytes that the socket has taken, before any encryption.
@@ -50,7 +50,7 @@ impl Default for ConnectionStats {
             last_response_ms: 0,
             last_latency_ms: 0,
             latency: Latency::default(),
-            processor_ns: 0,
+            cpu_ns: 0,
             received_bytes: 0,
             sent_bytes: 0,
             delayed_ms: 0,
@@ -218,7 +218,7 @@ impl Front {
     /// Counts time that the reactor has worked for a connection.
     #[inline]
     pub fn count_time(&mut self, slot: u32, us: u64) {
-        self.connections[slot as usize].stats.processor_ns += us * 1000;
+        self.connections[slot as usize].stats.cpu_ns += us * 1000;
     }
 
     /// Counts a sent frame that answers no request.
@@ -242,7 +242,7 @@ impl Front {
     ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
         // ClickHouse does not have the limit of Java's client.
-        if bytes >= LONG_REPLY_BYTES && self.keeper_mark(slot).is_empty() {
+        if bytes >= LONG_REPLY_BYTES && self.keeper_features(slot).is_empty() {
             self.note_long_reply(slot, answers.op, request, bytes);
         }
         self.stats.response_bytes += bytes as u64;

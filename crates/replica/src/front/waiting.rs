@@ -69,7 +69,7 @@ impl Front {
     /// Handles a batch of the connect requests that waited for a leader. Those over the connection
     /// throttle wait longer instead of being rejected, since the server itself caused the burst.
     #[inline]
-    pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub(super) fn admit_waiting(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         self.lobby.throttled_until_ms = None;
         if !self.lobby.waiting.is_empty() {
             self.let_waiting_in(now, tree, outlets);

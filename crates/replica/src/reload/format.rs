@@ -20,7 +20,7 @@ const MAGIC: &[u8; 8] = b"OXRELOAD";
 const MAX_TIME_MS: u64 = 1 << 60;
 
 /// Returns whether this release reads a version.
-pub fn understands(version: u32) -> bool {
+pub fn supports_version(version: u32) -> bool {
     (1..=VERSION).contains(&version)
 }
 
@@ -68,7 +68,7 @@ impl State {
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::BadMagic)?);
         let version = input.u32()?;
-        if !understands(version) {
+        if !supports_version(version) {
             return Err(FormatError::Version(version));
         }
         let mut state = input.state(version)?;
@@ -112,7 +112,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.i64(session.0);
             out.i32(*timeout_ms);
         });
-        self.list(&state.bars, |out, (session, until_ms)| {
+        self.list(&state.bans, |out, (session, until_ms)| {
             out.i64(session.0);
             out.u64(*until_ms);
         });
@@ -152,9 +152,9 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             connection.is_by_secure_port,
             connection.knows_read_only,
             connection.has_left,
-            connection.is_login_over,
+            connection.is_sasl_finished,
             connection.is_resumed,
-            connection.has_strayed,
+            connection.is_superseded,
         ]);
         self.u32(connection.offered);
         self.list(&connection.identities, |out, identity| {
@@ -254,7 +254,7 @@ impl<'a> Decoder<'a> {
                 })
             })?,
             heard: self.list(|input| Ok((input.session()?, input.i32()?)))?,
-            bars: self.list(|input| Ok((input.session()?, input.time()?)))?,
+            bans: self.list(|input| Ok((input.session()?, input.time()?)))?,
             connections: self.connections(version, &mut paths)?,
             paths,
             extra: self.bytes()?.to_vec(),
@@ -299,8 +299,14 @@ impl<'a> Decoder<'a> {
         let (peer, session, timeout_ms) = (self.address()?, self.session()?, self.i32()?);
         let (deadline_ms, since, established_ms) =
             (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
-        let [is_by_secure_port, knows_read_only, has_left, is_login_over, is_resumed, has_strayed] =
-            self.flags()?;
+        let [
+            is_by_secure_port,
+            knows_read_only,
+            has_left,
+            is_sasl_finished,
+            is_resumed,
+            is_superseded,
+        ] = self.flags()?;
         Ok(Connection {
             peer,
             session,
@@ -311,9 +317,9 @@ impl<'a> Decoder<'a> {
             is_by_secure_port,
             knows_read_only,
             has_left,
-            is_login_over,
+            is_sasl_finished,
             is_resumed,
-            has_strayed,
+            is_superseded,
             offered: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {

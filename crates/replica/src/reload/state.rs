@@ -30,7 +30,7 @@ pub struct State {
     /// Sessions that it has heard from and not reported to the leader, with their timeouts.
     pub heard: Vec<(SessionId, i32)>,
     /// Sessions that an operator is closing, each with the time until which reconnects are banned.
-    pub bars: Vec<(SessionId, u64)>,
+    pub bans: Vec<(SessionId, u64)>,
     /// The paths that the connections watch.
     pub paths: Paths,
     /// The connections.
@@ -145,11 +145,11 @@ pub struct Connection {
     /// Whether the client has closed its side.
     pub has_left: bool,
     /// Whether it has had its one SASL exchange, successful or not.
-    pub is_login_over: bool,
+    pub is_sasl_finished: bool,
     /// Whether it has resumed its session, so that its xids are not used as cxids.
     pub is_resumed: bool,
     /// Whether its session has written through another server since it last wrote here.
-    pub has_strayed: bool,
+    pub is_superseded: bool,
     /// The extensions of the protocol that it was offered, one bit each.
     pub offered: u32,
     /// The client's identities, in the order that `whoAmI` shows.

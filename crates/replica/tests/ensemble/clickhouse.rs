@@ -169,8 +169,8 @@ impl Ensemble {
                 change(core);
                 peer.keeper_features = if is_on[at] { Features::WRITES } else { Features::NONE };
             });
-            member.core.speak(dialects[at].clone());
-            member.front.speak(dialects[at].clone());
+            member.core.set_dialect(dialects[at].clone());
+            member.front.set_dialect(dialects[at].clone());
             member
         };
         let mut world = Self::of((0..3).map(start).collect());

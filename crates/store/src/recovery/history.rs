@@ -1,7 +1,7 @@
 //! Validates the transaction logs after a snapshot during recovery: their zxids must be in order
 //! and without gaps, and only a torn tail may be ignored.
 
-use super::{Corrupt, OpenError, damaged};
+use super::{Corrupt, OpenError, corrupt};
 use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};
 use crate::log_format::{ERROR_TYPE, LogEnd, Record, Scan, known_record_at, scan_bytes};
 use crate::log_index::{LogIndex, Waypoint};
@@ -110,7 +110,7 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
                 headless.get_or_insert(&file.name);
             }
             if file.zxid > last && !follows(last, file.zxid) {
-                return Err(damaged_log(&format!(
+                return Err(corrupt_log(&format!(
                     "transactions are missing before {}: the earlier files end at zxid {last}",
                     file.name
                 )));
@@ -118,7 +118,7 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
             continue;
         }
         if let Some(name) = headless {
-            return Err(damaged_log(&format!("{name} is empty, though later logs exist")));
+            return Err(corrupt_log(&format!("{name} is empty, though later logs exist")));
         }
         history.empty.clear();
         history.tail = Some(Tail { file: index, end, data_end: scan.data_end, mark_is_missing });
@@ -143,8 +143,8 @@ pub fn examine(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History,
     Ok(history)
 }
 
-fn damaged_log(reason: &str) -> OpenError {
-    damaged(format!("The transaction log is corrupt: {reason}."), REMEDY_LOG).into()
+fn corrupt_log(reason: &str) -> OpenError {
+    corrupt(format!("The transaction log is corrupt: {reason}."), REMEDY_LOG).into()
 }
 
 /// What one log adds to a history.
@@ -255,7 +255,7 @@ fn examine_log(
         return Err(io_error(error));
     }
     match records.wrong {
-        Some(wrong) => Err(damaged_log(&wrong)),
+        Some(wrong) => Err(corrupt_log(&wrong)),
         None => Ok(Examined { from: records.from, scan, end, mark_is_missing }),
     }
 }
@@ -278,7 +278,7 @@ pub(super) fn unproven(zxid: Zxid, base: Zxid, last: Zxid) -> Corrupt {
     let remedy = "If the other servers have a quorum: move the version-2 directories aside, keep \
                   them, and restart the server so that it syncs from the leader. Standalone: \
                   restore the snapshot from a backup, or remove it to start from the older one.";
-    damaged(reason, remedy)
+    corrupt(reason, remedy)
 }
 
 /// The zxids seen so far.

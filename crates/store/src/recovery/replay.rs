@@ -1,6 +1,6 @@
 //! Iterates over the log records that recovery has validated, so that the caller can replay them.
 
-use super::{History, OpenError, Piece, damaged};
+use super::{History, OpenError, Piece, corrupt};
 use crate::log_bytes::{LogFile, LogWindow};
 use crate::log_format::{Record, good_record_at, known_record_at};
 use oxkeeper_proto::zxid::Zxid;
@@ -93,7 +93,7 @@ impl Records<'_> {
                     "The transaction log changed while it was being read: {} at offset {at}.",
                     file.name
                 );
-                return Err(damaged(
+                return Err(corrupt(
                     reason,
                     "Restart the server. If a file is corrupt, the startup error names it.",
                 )

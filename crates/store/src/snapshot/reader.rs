@@ -1,7 +1,7 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
 
 use super::{
-    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, damaged, find_tail, packing,
+    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, find_tail, packing,
     read_tail,
 };
 use crate::chunk::Chunk;
@@ -26,7 +26,7 @@ const READ_BACK_BYTES: usize = 128 << 10;
 const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
 fn ended() -> io::Error {
-    damaged("the snapshot is truncated")
+    corrupt("the snapshot is truncated")
 }
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
@@ -137,7 +137,7 @@ impl SnapshotReader {
         })?;
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {
-            return Err(damaged("the snapshot has a bad magic number, expected ZKSN"));
+            return Err(corrupt("the snapshot has a bad magic number, expected ZKSN"));
         }
         reader.header_rest.copy_from_slice(&header[4..]);
         Ok(reader)
@@ -213,7 +213,7 @@ impl SnapshotReader {
         let mut tail = Vec::new();
         (&mut self).take(MAX_TAIL_BYTES as u64).read_to_end(&mut tail)?;
         read_tail(sum, &tail)
-            .map_err(|reason| damaged(format!("the snapshot is corrupt: {reason}")))
+            .map_err(|reason| corrupt(format!("the snapshot is corrupt: {reason}")))
     }
 }
 
@@ -302,12 +302,12 @@ impl<R: BufRead> SnappyReader<R> {
 
     /// Decompresses the next block. Returns false at the end of the file.
     fn next_block(&mut self) -> io::Result<bool> {
-        let broken = |_| damaged("a block of the compressed snapshot is corrupt");
+        let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
         if !self.begun {
             let mut header = [0; SNAPPY_HEADER.len()];
             self.bytes.read_exact(&mut header).map_err(|_| ended())?;
             if header[..8] != SNAPPY_MAGIC {
-                return Err(damaged("the snapshot has an invalid snappy-java header"));
+                return Err(corrupt("the snapshot has an invalid snappy-java header"));
             }
             self.begun = true;
         }
@@ -325,7 +325,7 @@ impl<R: BufRead> SnappyReader<R> {
             }
             let length = u32::from_be_bytes(length) as usize;
             if length > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!(
+                return Err(corrupt(format!(
                     "compressed snappy block is too large: {length} bytes"
                 )));
             }
@@ -333,7 +333,7 @@ impl<R: BufRead> SnappyReader<R> {
             self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
             let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
             if unpacked > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!(
+                return Err(corrupt(format!(
                     "uncompressed snappy block is too large: {unpacked} bytes"
                 )));
             }

@@ -1,7 +1,7 @@
 //! Writes snapshot files, which get their name only when they are durable.
 
 use super::{
-    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, TERMINATOR, damaged, read_back,
+    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, TERMINATOR, corrupt, read_back,
 };
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
@@ -127,7 +127,7 @@ impl SnapshotWriter {
         // The purge may remove the older snapshots that could replace this one
         // (`read-back-before-purge`).
         if read_back(&self.disk, &self.temporary, rest)? != end {
-            return Err(damaged(
+            return Err(corrupt(
                 "snapshot verification failed: the trailer read back differs from the one written",
             ));
         }

@@ -42,7 +42,7 @@ impl Following {
                 return self.commit_and_activate(shared, packet);
             }
             PacketKind::PING => return self.pinged(now_ms, shared, &packet),
-            PacketKind::BEAT => self.take_beat(now_ms, shared, packet),
+            PacketKind::BEAT => self.handle_lease_message(now_ms, shared, packet),
             PacketKind::PROBE => self.take_probe(shared, &packet),
             PacketKind::MOVED => {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
@@ -77,7 +77,7 @@ impl Following {
             return Err(LEADERSHIP_TRANSFERRED);
         }
         if let Some(terms) = heartbeat {
-            self.take_terms(now_ms, shared, terms);
+            self.apply_leader_flags(now_ms, shared, terms);
         }
         match heartbeat.is_none_or(|heartbeat| heartbeat.asks_for_sessions) {
             true => {
@@ -238,7 +238,7 @@ impl Following {
             self.suspect.filter(|(suspect, same, _)| suspect.next() == zxid && *same == by);
         let times = before.map_or(1, |(.., times)| times + 1);
         self.suspect = Some((zxid, by, times));
-        let is_proven = self.is_upstream_ours || times >= MISMATCH_THRESHOLD;
+        let is_proven = self.is_upstream_oxkeeper || times >= MISMATCH_THRESHOLD;
         if !is_proven || !self.is_continued || shared.left_for_snapshot == Some(self.epoch) {
             return Ok(());
         }

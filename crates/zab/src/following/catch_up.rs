@@ -59,7 +59,7 @@ impl Following {
                 // before it. It lacks nothing, but the snapshot here cannot be truncated.
                 let cuts_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
                 let committed = shared.history.last_committed_on_disk();
-                if !self.is_upstream_ours
+                if !self.is_upstream_oxkeeper
                     && (cuts_snapshot(self.reported)
                         || committed.is_some_and(|committed| cuts_snapshot(committed.zxid)))
                 {
@@ -128,7 +128,7 @@ impl Following {
         let has_tail =
             shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
         has_tail
-            && !self.is_upstream_ours
+            && !self.is_upstream_oxkeeper
             && !self.wants_snapshot
             && self.common.is_none()
             && !shared.is_replacing()
@@ -242,7 +242,7 @@ impl Following {
         }
         self.cut_tail(shared);
         // Every later release sends its configuration here.
-        shared.is_upstream_3_4 = !self.is_upstream_ours && packet.data.is_none();
+        shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {
             shared.adopt_proposed(config.clone());
@@ -300,7 +300,7 @@ impl Following {
             "Up to date with leader {} in epoch {:x} at {}",
             self.upstream.sid.0, self.epoch, self.committed
         );
-        self.take_terms(now_ms, shared, terms);
+        self.apply_leader_flags(now_ms, shared, terms);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
         if let Some(link) =
             self.link.filter(|_| shared.options.observer_masters && !self.is_observer)

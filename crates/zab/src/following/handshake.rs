@@ -44,7 +44,7 @@ impl Following {
     /// made no progress for two ticks after an existing member's ACKEPOCH.
     pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let is_leader_new =
-            self.is_upstream_ours && !self.was_upstream_member && !self.is_upstream_established;
+            self.is_upstream_oxkeeper && !self.was_upstream_member && !self.is_upstream_established;
         let waits = self.stage == Stage::Deciding && now_ms >= self.heard_ms + shared.ticks_ms(2);
         (is_leader_new && waits && shared.was_member())
             .then_some(Obstacle::VoteUncounted(self.leader))
@@ -60,8 +60,8 @@ impl Following {
 
     /// Records that the leader cannot be reached. An observer just tries the next observer master.
     pub(super) fn note_unreachable(&self, shared: &mut Shared) {
-        if !self.is_fed() {
-            shared.meet(Obstacle::Unreachable(self.upstream.sid));
+        if !self.uses_observer_master() {
+            shared.report_obstacle(Obstacle::Unreachable(self.upstream.sid));
         }
     }
 
@@ -94,7 +94,7 @@ impl Following {
                 let links = before.map_or(1, |(_, links)| links.saturating_add(1));
                 shared.unanswered = Some((sid, links));
                 if links == REFUSALS {
-                    shared.meet(Obstacle::TurnedAway(sid));
+                    shared.report_obstacle(Obstacle::TurnedAway(sid));
                 }
                 Err(LINK_BROKEN)
             }
@@ -115,10 +115,10 @@ impl Following {
             sid: Some(shared.me().0),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(shared.config.version.cast_signed()),
-            is_ours: true,
+            is_oxkeeper: true,
             past: Some(past),
-            takes_leases: shared.takes_leases(),
-            takes_probes: true,
+            supports_leases: shared.supports_leases(),
+            supports_probes: true,
         };
         shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
     }
@@ -139,7 +139,7 @@ impl Following {
         shared.unanswered = None;
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
-        self.is_upstream_ours = info.is_some();
+        self.is_upstream_oxkeeper = info.is_some();
         let of_upstream = info.map(|info| info.keeper_features).unwrap_or_default();
         shared.keeper_features = of_upstream & shared.options.keeper_features;
         self.was_upstream_member =
@@ -150,7 +150,7 @@ impl Following {
         // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
         if self.epoch < shared.accepted && is_bound {
-            shared.meet(Obstacle::PromisedLater {
+            shared.report_obstacle(Obstacle::PromisedLater {
                 leader: self.upstream.sid,
                 offered: self.epoch,
                 promised: shared.accepted,
@@ -187,7 +187,11 @@ impl Following {
             .history
             .last_committed_on_disk()
             .map_or(shared.history.last_logged(), |committed| committed.zxid);
-        shared.meet(Obstacle::LeaderLacks { leader: self.leader, held: at, epoch: shared.current });
+        shared.report_obstacle(Obstacle::LeaderLacks {
+            leader: self.leader,
+            held: at,
+            epoch: shared.current,
+        });
         shared.refuses_leader = true;
         Err("the leader lacks transactions that this server has committed")
     }
@@ -228,7 +232,7 @@ impl Following {
         if counts && (shared.heard.are_all || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.current);
         } else if now_ms >= until_ms {
-            shared.meet(Obstacle::Newcomer);
+            shared.report_obstacle(Obstacle::Newcomer);
             self.acknowledge_epoch(shared, -1);
         }
         Ok(())
@@ -248,7 +252,7 @@ impl Following {
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };
         let mut data = (current as i32).to_be_bytes().to_vec();
-        data.extend((shared.wants_diff && self.is_upstream_ours).then_some(WANTS_DIFF));
+        data.extend((shared.wants_diff && self.is_upstream_oxkeeper).then_some(WANTS_DIFF));
         self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));
         self.stage = Stage::Deciding;
     }

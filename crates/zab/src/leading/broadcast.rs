@@ -222,7 +222,7 @@ impl Leading {
     /// See [`crate::Peer::announce_move`].
     pub fn announce_move(&self, shared: &mut Shared, session: SessionId, owner: Option<LinkId>) {
         let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
-        for learner in others.filter(|l| l.takes_probes && l.stage == Stage::Serving) {
+        for learner in others.filter(|l| l.supports_probes && l.stage == Stage::Serving) {
             let data = Bytes::copy_from_slice(&session.0.to_be_bytes());
             shared.send(learner.link, Packet::with_data(PacketKind::MOVED, Zxid(-1), data));
         }

@@ -39,7 +39,7 @@ impl Leading {
         // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
         let is_remembered = shared.config.members.contains_key(&learner.sid)
             || self.first_links.contains_key(&learner.sid)
-            || learner.is_ours && self.first_links.len() < MAX_FIRST_LINKS;
+            || learner.is_oxkeeper && self.first_links.len() < MAX_FIRST_LINKS;
         if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }
@@ -295,7 +295,7 @@ impl Leading {
         let learner = &mut self.learners[at];
         learner.stage = Stage::CaughtUp;
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
-        if learner.is_ours && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
+        if learner.is_oxkeeper && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
             learner.backlog_end = self.last_proposed;
         }
         learner.unacknowledged.restart(now_ms);
@@ -331,7 +331,7 @@ impl Leading {
         // A configuration that an earlier leader proposed is committed with the initial history.
         self.is_deposed = !self.activate(shared, shared.last_seen().clone(), self.initial);
         shared.share_quorums();
-        shared.vitals.lock().lead(self.epoch, self.elected_ms);
+        shared.leases.lock().lead(self.epoch, self.elected_ms);
         self.update_leases(now_ms, shared);
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
         for at in 0..self.learners.len() {

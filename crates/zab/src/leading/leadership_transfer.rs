@@ -104,7 +104,7 @@ impl Leading {
             "Starting leadership transfer with {} outstanding proposals",
             shared.history.outstanding()
         );
-        let round_trip_ms = shared.vitals.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
+        let round_trip_ms = shared.leases.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
         let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
         let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
         self.hand_over = Some(Box::new(LeadershipTransfer {
@@ -161,7 +161,7 @@ impl Leading {
             "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
              and not stopping; this server remains the leader"
         );
-        for learner in self.learners.iter().filter(|l| understands(l) && l.takes_probes) {
+        for learner in self.learners.iter().filter(|l| understands(l) && l.supports_probes) {
             shared.send(learner.link, Probe::Cancel.to_packet());
         }
         Ok(())
@@ -182,7 +182,7 @@ impl Leading {
         let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
         it.survey.ask(now_ms, shared, &voters, &candidates);
         it.trusts |= it.step == Step::Surveying && now_ms + TRUST_MS >= it.deadline_ms;
-        let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.takes_probes);
+        let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.supports_probes);
         let fit: Vec<_> =
             self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l, trusts)).collect();
         let must_leave = it.departure != Departure::Follow;
@@ -235,7 +235,7 @@ impl Leading {
     ) -> bool {
         let has_reached = |sid| hand_over.survey.has_reached(sid, candidate);
         let follows = |l: &Learner| {
-            understands(l) && if l.takes_probes { has_reached(l.sid) } else { trusts }
+            understands(l) && if l.supports_probes { has_reached(l.sid) } else { trusts }
         };
         follows(candidate)
             && shared.is_quorum(|sid| match sid == shared.me() {

@@ -43,9 +43,9 @@ impl Leading {
     /// silence, so there are none with it.
     fn may_lease(&self, shared: &Shared) -> bool {
         self.is_established()
-            && shared.takes_leases()
+            && shared.supports_leases()
             && shared.oracle.is_none()
-            && self.all_voters(shared, |l| l.takes_leases)
+            && self.all_voters(shared, |l| l.supports_leases)
     }
 
     /// Returns whether the role is about to end as planned, so that followers are expected to
@@ -59,13 +59,13 @@ impl Leading {
         let is_leased = self.may_lease(shared);
         let since_ms = &mut self.heartbeats.leased_since_ms;
         *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
-        let mut vitals = shared.vitals.lock();
-        vitals.set_learners(
+        let mut leases = shared.leases.lock();
+        leases.set_learners(
             self.learners.iter().filter(|l| l.stage >= Stage::CaughtUp).map(|l| l.sid),
         );
-        vitals.set_unleased(now_ms, is_leased && self.learners.has_unleased());
-        vitals.set_limited(now_ms, is_leased);
-        vitals.confirm(now_ms);
+        leases.set_unleased(now_ms, is_leased && self.learners.has_unleased());
+        leases.set_enabled(now_ms, is_leased);
+        leases.confirm(now_ms);
     }
 
     /// Updates the leases and checks the quorum, ten times a second.
@@ -95,7 +95,7 @@ impl Leading {
             // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
             // link.
             let by_beat_ms =
-                if mutant!(BeatsQueue) { 0 } else { shared.vitals.lock().heard_ms(learner.sid) };
+                if mutant!(BeatsQueue) { 0 } else { shared.leases.lock().heard_ms(learner.sid) };
             let heard_ms = learner.heard_ms().max(by_beat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving
@@ -113,9 +113,15 @@ impl Leading {
     }
 
     /// Answers a heartbeat that has come over a link.
-    pub(super) fn take_beat(&self, now_ms: u64, shared: &mut Shared, at: usize, packet: &Packet) {
+    pub(super) fn handle_lease_message(
+        &self,
+        now_ms: u64,
+        shared: &mut Shared,
+        at: usize,
+        packet: &Packet,
+    ) {
         let answer = LeaseMessage::of_packet(packet)
-            .and_then(|beat| shared.vitals.lock().hear(now_ms, beat, false));
+            .and_then(|beat| shared.leases.lock().hear(now_ms, beat, false));
         if let Some(answer) = answer {
             shared.send(self.learners[at].link, answer.to_packet());
         }
@@ -139,7 +145,7 @@ impl Leading {
         asks_for_sessions: bool,
     ) -> LeaderFlags {
         LeaderFlags {
-            grants_leases: self.is_leased() && learner.takes_leases,
+            grants_leases: self.is_leased() && learner.supports_leases,
             hands_over: shared.oracle.is_none() && self.all_voters(shared, |l| l.past.is_some()),
             asks_for_sessions,
             is_stalled: shared.is_stalled,

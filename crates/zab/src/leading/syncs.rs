@@ -134,7 +134,7 @@ impl Leading {
             let is_wanted = if asks_for_sessions {
                 learner.gets_broadcasts()
             } else {
-                learner.stage == Stage::Serving && learner.takes_leases
+                learner.stage == Stage::Serving && learner.supports_leases
             };
             if is_wanted {
                 self.ping_one(now_ms, shared, at, asks_for_sessions);

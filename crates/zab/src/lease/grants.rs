@@ -20,7 +20,8 @@ use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Limits `holders` and `former`. It equals the maximum number of learner connections.
+/// Limits `holders` and `previous_connections`. It equals the maximum number of learner
+/// connections.
 const MAX_HOLDERS: usize = 1024;
 
 pub(super) struct Grants {
@@ -33,7 +34,7 @@ pub(super) struct Grants {
     /// The records of learners' previous connections, oldest first. A learner that reconnects or
     /// restarts loses the session activity it had not reported yet. Its new reports prove nothing
     /// about that period, so the leader waits for the old lease to run out.
-    former: VecDeque<Holder>,
+    previous_connections: VecDeque<Holder>,
 }
 
 /// The lease of one learner during one connection. Times are on the leader's clock, except
@@ -52,7 +53,7 @@ struct Holder {
     reported_ms: Option<u64>,
     /// The servers through which its reports have arrived (itself or its observer masters), as a
     /// mask of [`member_bit`]s.
-    carriers: u64,
+    report_routes: u64,
 }
 
 impl Grants {
@@ -62,7 +63,7 @@ impl Grants {
             elected_ms,
             learners: Vec::new(),
             holders: BTreeMap::new(),
-            former: VecDeque::new(),
+            previous_connections: VecDeque::new(),
         }
     }
 
@@ -91,15 +92,15 @@ impl Grants {
             ..Holder::default()
         });
         if holder.since_ms != since_ms {
-            if self.former.len() >= MAX_HOLDERS {
-                self.former.pop_front();
+            if self.previous_connections.len() >= MAX_HOLDERS {
+                self.previous_connections.pop_front();
             }
-            self.former.push_back(*holder);
+            self.previous_connections.push_back(*holder);
             (holder.since_ms, holder.reported_ms) = (since_ms, holder.reported_ms.map(|_| 0));
         }
         holder.granted_ms = holder.granted_ms.max(now_ms);
         holder.confirmed_ms = holder.confirmed_ms.max(echo_ms);
-        holder.carriers |= member_bit(via);
+        holder.report_routes |= member_bit(via);
         true
     }
 
@@ -128,7 +129,7 @@ impl Grants {
         // may have kept any client during the election.
         let may_have_client = |holder: &&Holder| match holder.reported_ms {
             Some(reported_ms) => {
-                holder.carriers & session.members != 0
+                holder.report_routes & session.members != 0
                     && reported_ms < session.silent_ms
                     && !mutant!(LeaseNotAwaited)
             }
@@ -137,7 +138,7 @@ impl Grants {
         let last_ms = self
             .holders
             .values()
-            .chain(&self.former)
+            .chain(&self.previous_connections)
             .filter(may_have_client)
             .map(|holder| holder.granted_ms)
             .max();

@@ -53,7 +53,7 @@ pub(crate) enum LeaseMessageKind {
     /// Sent by a server without a leader, to find out which voters it can reach.
     Probe,
     /// The answer to [`Self::Probe`], and whether the voter does not hear a leader either.
-    ProbeReply { is_adrift: bool },
+    ProbeReply { is_leaderless: bool },
 }
 
 /// A heartbeat.
@@ -90,7 +90,7 @@ impl LeaseMessage {
             2 => LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms: span_ms, has_unleased: flag },
             3 => LeaseMessageKind::Reported { since_ms, through_ms: echo_ms },
             4 => LeaseMessageKind::Probe,
-            5 => LeaseMessageKind::ProbeReply { is_adrift: flag },
+            5 => LeaseMessageKind::ProbeReply { is_leaderless: flag },
             _ => return None,
         };
         Some(Self { from, to, epoch, meaning })
@@ -114,7 +114,7 @@ impl LeaseMessage {
                 (3, false, 0, [since_ms, 0, through_ms, 0])
             }
             LeaseMessageKind::Probe => (4, false, 0, [0; 4]),
-            LeaseMessageKind::ProbeReply { is_adrift } => (5, is_adrift, 0, [0; 4]),
+            LeaseMessageKind::ProbeReply { is_leaderless } => (5, is_leaderless, 0, [0; 4]),
         };
         let mut out = Vec::with_capacity(LENGTH);
         out.put_slice(MAGIC);
@@ -156,7 +156,7 @@ mod tests {
             LeaseMessageKind::Grant { sent_ms: 1, echo_ms: 2, age_ms: 3, has_unleased: false },
             LeaseMessageKind::Reported { since_ms: 6, through_ms: 7 },
             LeaseMessageKind::Probe,
-            LeaseMessageKind::ProbeReply { is_adrift: true },
+            LeaseMessageKind::ProbeReply { is_leaderless: true },
         ] {
             let beat = LeaseMessage { from: Sid(1), to: Sid(-2), epoch: 9, meaning };
             let message = beat.encode();

@@ -55,12 +55,12 @@ pub(crate) struct State {
     /// When such a learner was last known to be connected anywhere in the ensemble.
     unleased_ms: Option<u64>,
     /// This server has no contact with a leader.
-    is_adrift: bool,
+    is_leaderless: bool,
     /// The voters are probed until then.
     probes_until_ms: u64,
     /// When each voter last answered a probe, and when it last reported having no leader.
     reached_ms: BTreeMap<Sid, u64>,
-    adrift_ms: BTreeMap<Sid, u64>,
+    leaderless_ms: BTreeMap<Sid, u64>,
     /// When each voter has last refused an election connection.
     refused_ms: BTreeMap<Sid, u64>,
 }
@@ -96,10 +96,10 @@ impl Leases {
             round_trip_ms: 0,
             has_unleased: false,
             unleased_ms: None,
-            is_adrift: true,
+            is_leaderless: true,
             probes_until_ms: 0,
             reached_ms: BTreeMap::new(),
-            adrift_ms: BTreeMap::new(),
+            leaderless_ms: BTreeMap::new(),
             refused_ms: BTreeMap::new(),
         })))
     }
@@ -237,7 +237,7 @@ impl State {
 impl State {
     /// Enables or disables the lease. A newly enabled lease starts now; until then the server
     /// needed none, like ZooKeeper.
-    pub fn set_limited(&mut self, now_ms: u64, is_limited: bool) {
+    pub fn set_enabled(&mut self, now_ms: u64, is_limited: bool) {
         if is_limited == (self.base_ms == UNLIMITED) {
             self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
         }
@@ -374,10 +374,10 @@ impl State {
                 return None;
             }
             (LeaseMessageKind::Probe, _) => {
-                LeaseMessageKind::ProbeReply { is_adrift: self.is_adrift }
+                LeaseMessageKind::ProbeReply { is_leaderless: self.is_leaderless }
             }
-            (LeaseMessageKind::ProbeReply { is_adrift }, _) => {
-                self.reach(now_ms, from, is_adrift);
+            (LeaseMessageKind::ProbeReply { is_leaderless }, _) => {
+                self.reach(now_ms, from, is_leaderless);
                 return None;
             }
             (
@@ -444,16 +444,16 @@ impl State {
 /// Tracks which voters are reachable while there is no leader.
 impl State {
     /// Records whether this member hears no leader, and until when the voters are to be probed.
-    pub fn set_adrift(&mut self, is_adrift: bool, probes_until_ms: u64) {
-        (self.is_adrift, self.probes_until_ms) = (is_adrift, probes_until_ms);
+    pub fn set_leaderless(&mut self, is_leaderless: bool, probes_until_ms: u64) {
+        (self.is_leaderless, self.probes_until_ms) = (is_leaderless, probes_until_ms);
     }
 
     /// Records that a voter was heard, and whether it has no leader.
-    pub fn reach(&mut self, now_ms: u64, sid: Sid, is_adrift: bool) {
+    pub fn reach(&mut self, now_ms: u64, sid: Sid, is_leaderless: bool) {
         if self.quorums.iter().any(|quorum| quorum.is_voter(sid)) {
             self.reached_ms.insert(sid, now_ms);
-            if is_adrift {
-                self.adrift_ms.insert(sid, now_ms);
+            if is_leaderless {
+                self.leaderless_ms.insert(sid, now_ms);
             }
         }
     }
@@ -467,7 +467,7 @@ impl State {
     /// Returns when a quorum was last reachable. With `only_adrift`, only voters without a leader
     /// count.
     pub fn quorum_reached_ms(&self, now_ms: u64, only_adrift: bool) -> u64 {
-        let heard_ms = if only_adrift { &self.adrift_ms } else { &self.reached_ms };
+        let heard_ms = if only_adrift { &self.leaderless_ms } else { &self.reached_ms };
         self.latest_quorum_ms(|sid| {
             if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) }
         })

@@ -63,7 +63,7 @@ pub(crate) struct LeaderPauses {
     /// When the last pause was observed.
     observed_ms: Option<u64>,
     /// How long after that the timeout is reset.
-    calm_ms: u64,
+    reset_after_ms: u64,
 }
 
 /// The last leader that was abandoned after a heartbeat timeout.
@@ -101,7 +101,7 @@ impl LeaderPauses {
         let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();
         if !self.is_raised(now_ms) {
             *self = Self {
-                calm_ms: starving_ms.map_or(RESET_AFTER_MS, |ms| 2 * ms),
+                reset_after_ms: starving_ms.map_or(RESET_AFTER_MS, |ms| 2 * ms),
                 ..Self::default()
             };
         }
@@ -123,7 +123,7 @@ impl LeaderPauses {
     }
 
     fn is_raised(&self, now_ms: u64) -> bool {
-        self.observed_ms.is_some_and(|at_ms| now_ms < at_ms + self.calm_ms)
+        self.observed_ms.is_some_and(|at_ms| now_ms < at_ms + self.reset_after_ms)
     }
 
     /// Returns the lower bound for the silence timeout, or 0.

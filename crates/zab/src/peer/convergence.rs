@@ -76,7 +76,9 @@ impl Peer {
             }
             // The link has timed out while heartbeats arrived over the election port.
             State::Following(following) => {
-                reason == LEADER_TIMED_OUT && following.is_leased() && !self.is_out_of_touch(now_ms)
+                reason == LEADER_TIMED_OUT
+                    && following.is_leased()
+                    && !self.has_heartbeat_timed_out(now_ms)
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };

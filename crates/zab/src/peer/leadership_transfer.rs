@@ -46,7 +46,7 @@ impl Peer {
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
         (self.shared.obstacle, self.shared.unanswered) = (None, None);
         self.shared.wants_diff = false;
-        self.watch_prospects(now_ms);
+        self.update_isolation(now_ms);
         let ms = now_ms.saturating_sub(since_ms);
         let counts = &mut self.shared.counts;
         counts.found_after[cause as usize] += 1;

@@ -47,7 +47,7 @@ impl Peer {
 
     /// The base of this member's lease, or [`UNLIMITED`].
     pub fn lease_base_ms(&self) -> u64 {
-        self.shared.vitals.lock().base_ms()
+        self.shared.leases.lock().base_ms()
     }
 
     /// Sets whether the next leader is asked for a DIFF even if that is long. A snapshot would
@@ -74,8 +74,8 @@ impl Peer {
     }
 
     /// Whether this server is an observer that uses an observer master.
-    pub fn is_fed(&self) -> bool {
-        matches!(&self.state, State::Following(following) if following.is_fed())
+    pub fn uses_observer_master(&self) -> bool {
+        matches!(&self.state, State::Following(following) if following.uses_observer_master())
     }
 
     /// `syncLimit` in milliseconds.
@@ -94,7 +94,7 @@ impl Peer {
     pub fn restore_tenure(&mut self, tenure: ServingState) {
         self.shared.confirmed_ms = tenure.confirmed_ms;
         self.shared.wants_diff = true;
-        self.shared.vitals.lock().restore(tenure.base_ms);
+        self.shared.leases.lock().restore(tenure.base_ms);
         // Without a lease this stays unset, so that the way back to the same leader counts as a
         // prospect. The deadline of each connection bounds it.
         self.served = tenure.is_leased.then_some((tenure.epoch, true));

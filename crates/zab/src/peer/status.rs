@@ -44,7 +44,7 @@ impl Peer {
     /// sent to earlier leaders (`settled-first`). False behind an observer master, and with a
     /// quorum oracle.
     pub fn settles_requests(&self) -> bool {
-        self.shared.oracle.is_none() && !self.is_fed()
+        self.shared.oracle.is_none() && !self.uses_observer_master()
     }
 
     /// Whether the reply to a `sync` determines the outcome of requests that were sent to the same
@@ -52,7 +52,7 @@ impl Peer {
     /// ZooKeeper may not.
     pub fn settles_by_sync(&self) -> bool {
         self.settles_requests()
-            && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
+            && matches!(&self.state, State::Following(following) if following.is_upstream_oxkeeper())
     }
 
     /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
@@ -91,8 +91,8 @@ impl Peer {
     }
 
     /// The heartbeat and lease state, which a separate thread must drive.
-    pub fn vitals(&self) -> &Arc<Leases> {
-        &self.shared.vitals
+    pub fn leases(&self) -> &Arc<Leases> {
+        &self.shared.leases
     }
 
     /// Whether clients can be served: by an established leader, or by a learner that is up to date.

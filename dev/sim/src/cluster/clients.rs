@@ -23,7 +23,7 @@ pub(super) struct Socket {
     pub over_from_ms: Option<u64>,
     /// When it was used last, and how long it may be idle.
     moved_ms: u64,
-    patience_ms: u64,
+    idle_timeout_ms: u64,
     pace: Pace,
 }
 
@@ -183,7 +183,8 @@ impl Cluster {
         let is_running =
             |host: &Host| host.paused_until_ms <= now_ms && host.paused_since_ms.is_none();
         let is_silent = |socket: &Socket| {
-            socket.moved_ms.max(self.hosts[socket.host].went_on_ms) + socket.patience_ms < now_ms
+            socket.moved_ms.max(self.hosts[socket.host].went_on_ms) + socket.idle_timeout_ms
+                < now_ms
         };
         let silent: Vec<_> = self
             .sockets
@@ -250,7 +251,7 @@ impl Cluster {
                 }
                 let front = self.random.below(member.reactors().count() as u64) as usize;
                 let slot = member.accept(now, front);
-                let patience_ms = client.timeout_ms() + self.options.tick_ms;
+                let idle_timeout_ms = client.timeout_ms() + self.options.tick_ms;
                 let (unread, is_read, over_from_ms, moved_ms) =
                     (VecDeque::new(), true, None, now_ms);
                 self.sockets.push(Socket {
@@ -263,7 +264,7 @@ impl Cluster {
                     is_read,
                     over_from_ms,
                     moved_ms,
-                    patience_ms,
+                    idle_timeout_ms,
                     pace: Pace::new(now_ms, client.timeout_ms()),
                 });
                 client.connect(now_ms, front, slot);

@@ -84,7 +84,7 @@ impl Cluster {
         let is_rejoining = !was_serving && peer.is_serving();
         let is_promoted = is_rejoining && contact.was_fed;
         if member.is_serving {
-            contact.was_fed = peer.is_fed();
+            contact.was_fed = peer.uses_observer_master();
         }
         let of_server = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),

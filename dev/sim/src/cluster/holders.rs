@@ -88,7 +88,8 @@ impl Cluster {
         let is_busy = with_leader.is_some();
         let minority = with_leader.unwrap_or_else(|| draw(chance));
         let (is_reset, is_scattered) = (!is_busy && chance.one_in(2), !is_busy && chance.one_in(3));
-        let was_fed: Vec<bool> = (0..self.hosts.len()).map(|host| self.is_fed(host)).collect();
+        let was_fed: Vec<bool> =
+            (0..self.hosts.len()).map(|host| self.uses_observer_master(host)).collect();
         trace!(
             "cut off: {minority:?}, reset {is_reset}, scattered {is_scattered}, {:?}, {holders:?}",
             self.physics
@@ -151,7 +152,7 @@ impl Cluster {
             && options.read_only_after_ms.is_none()
             && !options.force_snapshot_sync
             && !is_far;
-        let has_master = |host: usize| was_fed[host] || self.is_fed(host);
+        let has_master = |host: usize| was_fed[host] || self.uses_observer_master(host);
         for holder in stay.iter().filter(|holder| {
             are_kept && holder.timeout_ms >= UNNOTICED_MS && !has_master(holder.host)
         }) {

@@ -222,8 +222,8 @@ impl Cluster {
 
 /// Removes the files that only Oxkeeper has, as if Java had always been there, and returns them.
 fn hide_ours(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
-    let is_ours = |name: &str| name == "oxkeeper.epochs";
-    let ours = files(disk).into_iter().filter(|(name, _)| is_ours(name)).collect();
-    remove(disk, is_ours);
+    let is_oxkeeper = |name: &str| name == "oxkeeper.epochs";
+    let ours = files(disk).into_iter().filter(|(name, _)| is_oxkeeper(name)).collect();
+    remove(disk, is_oxkeeper);
     ours
 }

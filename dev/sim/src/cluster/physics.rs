@@ -125,14 +125,14 @@ impl Cluster {
         if *paused_until_ms > now_ms.max(*busy_until_ms) {
             return;
         }
-        let vitals = member.peer().vitals();
+        let leases = member.peer().leases();
         let mut beats = Vec::new();
         for ((_, from), queue) in self.beats.range_mut((host, 0)..(host + 1, 0)) {
             while let Some(beat) = queue.take(now_ms) {
-                beats.extend(vitals.hear(local_ms, sid_of(*from), beat));
+                beats.extend(leases.hear(local_ms, sid_of(*from), beat));
             }
         }
-        beats.extend(vitals.tick(local_ms));
+        beats.extend(leases.tick(local_ms));
         for beat in beats {
             let to = beat.to().0 as usize - 1;
             let is_heard = |other: &Host| other.member.is_some() && other.javas_life.is_none();

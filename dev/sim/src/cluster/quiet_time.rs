@@ -220,12 +220,12 @@ impl Cluster {
         let serves = |sid: &Sid| {
             self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving)
         };
-        let is_ours = self.hosts.iter().all(|host| host.javas_life.is_none() && !host.is_full);
+        let is_oxkeeper = self.hosts.iter().all(|host| host.javas_life.is_none() && !host.is_full);
         // An epoch whose counter ends early ends with an election.
-        let is_ours =
-            is_ours && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
+        let is_oxkeeper =
+            is_oxkeeper && self.options.last_counter == u32::MAX && self.options.silence_ms > 0;
         let is_possible = self.oracle_favours.is_none()
-            && is_ours
+            && is_oxkeeper
             && self.sync_limit_ms() >= SILENCE_BOUND_MS
             && any_can_be_spared(config);
         let leads = |host: &Host| {

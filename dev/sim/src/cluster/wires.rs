@@ -195,7 +195,7 @@ impl Cluster {
     }
 
     /// Returns whether a member follows an observer master.
-    pub(super) fn is_fed(&self, host: usize) -> bool {
+    pub(super) fn uses_observer_master(&self, host: usize) -> bool {
         let master = self.hosts[host].member.as_ref().and_then(|member| member.peer().upstream());
         let master = master.and_then(|sid| self.hosts[sid.0 as usize - 1].member.as_ref());
         master.is_some_and(|member| member.peer().is_observer_master())

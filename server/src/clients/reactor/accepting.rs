@@ -26,7 +26,7 @@ impl Reactor {
             }
             let peer = accepted.peer;
             if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err()
-                && let Some(more) = self.crowd_gate.pass(now.mono_ms)
+                && let Some(more) = self.overload_log_limiter.pass(now.mono_ms)
             {
                 warn!(
                     "Closing the new connection from {}: its client I/O thread is overloaded. Add \

@@ -12,7 +12,7 @@ use oxkeeper_replica::request::Now;
 impl Reactor {
     /// Sends the pending replies from the calling thread. It only try-locks, because the caller may
     /// hold another reactor. Returns false if the reactor must be woken after all.
-    pub(super) fn stand_in(
+    pub(super) fn reply_directly(
         &mut self,
         now: Now,
         handle: &ReactorHandle,
@@ -38,11 +38,11 @@ impl Reactor {
         self.send_outputs(now, &mut front);
         self.stopwatch.is_borrowed = false;
         front.balance(&mut self.outputs.ledger);
-        self.may_sleep_on(&mut front)
+        self.can_stay_asleep(&mut front)
     }
 
     /// Returns whether the thread can continue sleeping.
-    fn may_sleep_on(&self, front: &mut Front) -> bool {
+    fn can_stay_asleep(&self, front: &mut Front) -> bool {
         let has_earlier_deadline = earlier(self.deadlines.next_ms(), front.next_timer_ms())
             .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));
         self.ready.is_empty()

@@ -75,15 +75,17 @@ impl SharedReactor {
                 || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
             is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.fall_asleep(has_work);
             let is_full = events.iter().count() == EVENTS_PER_TURN;
-            dispatcher.hearing.reactor_has_heard(self.index, now.mono_ms, is_full);
+            dispatcher.watermarks.finish_reactor_turn(self.index, now.mono_ms, is_full);
             handle.note_turn(None);
         }
     }
 }
 
 impl RunningReactor for SharedReactor {
-    fn stand_in(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool {
-        self.reactor.try_lock().is_ok_and(|mut reactor| reactor.stand_in(now, handle, max_replies))
+    fn reply_directly(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool {
+        self.reactor
+            .try_lock()
+            .is_ok_and(|mut reactor| reactor.reply_directly(now, handle, max_replies))
     }
 
     fn move_port(&self, address: SocketAddr) -> bool {

@@ -51,8 +51,8 @@ impl Reactor {
         let Some(slowest) = stats.slowest.take() else { return };
         let SlowRequest { op, path, session, peer, latency_ms, wait, others } = slowest;
         let now_ms = clock::now_ms();
-        self.slow_gate.leave_out(others);
-        let Some(more) = self.slow_gate.pass(now_ms) else { return };
+        self.slow_log_limiter.leave_out(others);
+        let Some(more) = self.slow_log_limiter.pass(now_ms) else { return };
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
         let sync_ms = self.services.slow_sync.delayed(now_ms, latency_ms);
         let behind = if op.is_read() {

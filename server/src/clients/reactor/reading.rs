@@ -42,13 +42,13 @@ impl Reactor {
         drop(tree);
         self.resume();
         if is_behind {
-            self.hear_listed(now, front);
+            self.keep_queued_sessions_alive(now, front);
         }
     }
 
     /// Keeps sessions alive whose pings may be unread because the reactor is behind.
     #[inline(never)]
-    fn hear_listed(&mut self, now: Now, front: &mut Front) {
+    fn keep_queued_sessions_alive(&mut self, now: Now, front: &mut Front) {
         for &slot in self.ready.queues.iter().flatten() {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut()
                 && connection.is_readable
@@ -73,7 +73,7 @@ impl Reactor {
         front.begin_slice(self.stopwatch.now_us);
         let submitted = front.submissions().len();
         let is_alive = self.read(now, front, slot, &mut connection, tree);
-        tree.let_writers_in();
+        tree.yield_to_writers();
         let lap_us = self.stopwatch.lap();
         front.count_time(slot, lap_us);
         if front.submissions().len() > submitted {
@@ -138,13 +138,13 @@ impl Reactor {
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
         let is_held_back = !front.may_read(slot, pending_bytes)
-            || (self.services.holds_reading() && !self.lets_finish(front, slot));
+            || (self.services.holds_reading() && !self.must_finish_sasl(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }
         if connection.phase == Phase::Beginning {
             tree.release();
-            match self.read_beginning(front, slot, connection) {
+            match self.detect_protocol(front, slot, connection) {
                 Beginning::Requests => {}
                 Beginning::Wait => return true,
                 Beginning::Broken => return false,
@@ -289,7 +289,7 @@ impl Reactor {
     }
 
     /// Detects the protocol from the first bytes, and dispatches a four-letter command.
-    fn read_beginning(
+    fn detect_protocol(
         &mut self,
         front: &mut Front,
         slot: u32,
@@ -382,7 +382,7 @@ impl Reactor {
             stream: connection.stream,
             peer: connection.peer,
             admission,
-            limits_later: None,
+            limits_after_handshake: None,
             is_by_secure_port: false,
             identities: Vec::new(),
         };

@@ -16,7 +16,7 @@ pub struct Socket {
     pub peer: SocketAddr,
     pub begun_ms: u64,
     /// Whether it can survive a reload: it is plaintext and still reads requests.
-    pub may_be_carried: bool,
+    pub survives_reload: bool,
     /// Whether this server has begun to close it.
     pub is_ending: bool,
 }
@@ -57,8 +57,8 @@ impl Reactor {
                 }
                 continue;
             }
-            let is_logging_in = front.is_logging_in(slot);
-            unfinished.logins |= is_logging_in;
+            let is_authenticating = front.is_authenticating(slot);
+            unfinished.logins |= is_authenticating;
             unfinished.words |=
                 matches!(connection.phase, Phase::FourLetterCommand | Phase::Answer);
             if !connection.stream.is_protected() || !connection.phase.reads_requests() {
@@ -68,7 +68,7 @@ impl Reactor {
             // unread request; once reading has stopped, only outstanding requests count.
             unfinished.tls = true;
             let has_unread = connection.is_readable || !connection.input.is_empty();
-            if front.is_answered(slot) && !is_logging_in && (self.is_quiesced || !has_unread) {
+            if front.is_answered(slot) && !is_authenticating && (self.is_quiesced || !has_unread) {
                 connection.phase = Phase::Answer;
                 self.outputs.mark(slot);
             }
@@ -79,8 +79,8 @@ impl Reactor {
     /// Returns whether a connection is still read while reading is paused. A SASL exchange cannot
     /// survive a reload, so it must finish first.
     #[cold]
-    pub(super) fn lets_finish(&self, front: &Front, slot: u32) -> bool {
-        !self.services.is_leaving() && front.is_logging_in(slot)
+    pub(super) fn must_finish_sasl(&self, front: &Front, slot: u32) -> bool {
+        !self.services.is_leaving() && front.is_authenticating(slot)
     }
 
     /// Handles the inbox while the reactor's thread is locked out. Returns false if that has left
@@ -122,7 +122,7 @@ impl Reactor {
             number: stream.as_fd().as_raw_fd(),
             peer: *peer,
             begun_ms: times.begun_ms,
-            may_be_carried: phase.reads_requests() && !stream.is_protected(),
+            survives_reload: phase.reads_requests() && !stream.is_protected(),
             is_ending: phase.is_ending(),
         })
     }

@@ -26,7 +26,7 @@ impl Reactor {
             self.drain(clock::later(now), front);
         }
         if self.services.is_leaving() {
-            self.dismiss_answered(front);
+            self.close_drained(front);
         }
         // Write the audit log first, so that no client sees a change that is missing from it.
         self.write_audit_lines(front);
@@ -76,12 +76,12 @@ impl Reactor {
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
             } else if is_blocked {
-                self.leave_output(now, front, slot);
+                self.account_unsent(now, front, slot);
             } else if pending == 0 || (pending < LONG_OUTPUT_BYTES && has_time) {
                 self.send_output(now, front, slot);
             } else {
                 self.outputs.enqueue(slot);
-                self.leave_output(now, front, slot);
+                self.account_unsent(now, front, slot);
             }
         }
         self.outputs.dirty.clear();
@@ -109,7 +109,7 @@ impl Reactor {
 
     /// Charges a connection's remaining output to the memory budget.
     #[inline(never)]
-    fn leave_output(&mut self, now: Now, front: &mut Front, slot: u32) {
+    fn account_unsent(&mut self, now: Now, front: &mut Front, slot: u32) {
         let Some(connection) = self.connections[slot as usize].as_deref() else { return };
         let outlet = &mut self.outputs.outlets[slot as usize];
         outlet.output.settle(connection.stream.sealed_bytes(), &mut self.outputs.ledger);
@@ -212,7 +212,7 @@ impl Reactor {
             self.ready.list(connection, slot);
         }
         if sent_bytes < pending {
-            self.leave_output(now, front, slot);
+            self.account_unsent(now, front, slot);
         }
     }
 
@@ -220,7 +220,7 @@ impl Reactor {
     /// which keeps its session alive.
     #[cold]
     fn hold_output(&mut self, now: Now, front: &mut Front, slot: u32) {
-        self.leave_output(now, front, slot);
+        self.account_unsent(now, front, slot);
         match self.connections[slot as usize].as_deref_mut() {
             Some(connection) if connection.phase.is_ending() => self.close(front, slot),
             Some(connection) if connection.is_readable => self.ready.list(connection, slot),

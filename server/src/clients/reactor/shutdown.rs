@@ -7,7 +7,7 @@ use oxkeeper_replica::front::Front;
 impl Reactor {
     /// Half-closes each connection that has no outstanding request. Reading stopped when the
     /// shutdown began, so no later request is executed.
-    pub(super) fn dismiss_answered(&mut self, front: &mut Front) {
+    pub(super) fn close_drained(&mut self, front: &mut Front) {
         // New clients are refused at once, and try another server.
         (self.ports.plain, self.ports.secure) = (None, None);
         for (slot, connection) in (0..).zip(&mut self.connections) {

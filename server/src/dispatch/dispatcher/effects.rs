@@ -6,7 +6,7 @@
 
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
-use crate::dispatch::write_metrics::being_synchronised;
+use crate::dispatch::write_metrics::syncing_learner_count;
 use crate::peers::link::Link;
 use crate::peers::links::Task;
 use crate::system::locks::unpoisoned;
@@ -99,7 +99,7 @@ impl Effects for CoreEffects<'_> {
             }
             PeerStep::Synchronise { link, job } => {
                 let services = &self.dispatcher.services;
-                let running = being_synchronised(self.core.peer());
+                let running = syncing_learner_count(self.core.peer());
                 services
                     .metrics
                     .record(|recorder| recorder.observe(Summary::InflightSnapCount, running));

@@ -49,7 +49,7 @@ pub fn question(
     json!({
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
-        "content": content.map(handoff::to_text),
+        "content": content.map(handoff::to_base64),
         "are_files_verified": true,
         "fixed": fixed(config),
         "ports": held.collect::<Vec<_>>(),
@@ -185,7 +185,7 @@ pub fn answer(request: Request) {
 }
 
 fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
-    request.content = handoff::from_text(&question["content"]);
+    request.content = handoff::from_base64(&question["content"]);
     let Loaded { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
@@ -195,7 +195,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     // Report startup errors first, because the refusals below recommend a restart.
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
-    if !version("state").is_some_and(reload::understands)
+    if !version("state").is_some_and(reload::supports_version)
         || version("parcel") != Some(handoff::VERSION)
     {
         return Err(Refusal::Restart(format!(

@@ -110,7 +110,7 @@ pub fn hand_over(
             Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
             outcome => return outcome,
         }
-        nap(orders, ENSEMBLE_INTERVAL)?;
+        sleep_unless_stopped(orders, ENSEMBLE_INTERVAL)?;
     }
     exec.round(&mut before, orders)
 }
@@ -138,7 +138,7 @@ impl Baseline {
 }
 
 /// Sleeps, unless the server has to stop.
-fn nap(orders: &mut SignalRequests, time: Duration) -> Result<(), Refusal> {
+fn sleep_unless_stopped(orders: &mut SignalRequests, time: Duration) -> Result<(), Refusal> {
     orders.end().map_or(Ok(()), |_| Err(Refusal::Stopped)).map(|()| thread::sleep(time))
 }
 
@@ -153,7 +153,7 @@ fn wait_until(
         if begun.elapsed() > limit {
             return Ok(false);
         }
-        nap(orders, interval)?;
+        sleep_unless_stopped(orders, interval)?;
     }
     Ok(true)
 }
@@ -213,11 +213,11 @@ impl Running {
     }
 
     /// Refuses a pause that would be too long. Returns how long requests in flight may take.
-    fn weigh_pause(&self, orders: &mut SignalRequests) -> Result<Duration, Refusal> {
+    fn check_pause(&self, orders: &mut SignalRequests) -> Result<Duration, Refusal> {
         let dispatcher = &self.dispatcher;
         // Another member may be in its own reload.
         let has_spare = wait_until(orders, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
-            !dispatcher.services.status.get().is_serving() || !self.on_call.does_quorum_need_me()
+            !dispatcher.services.status.get().is_serving() || !self.on_call.is_needed_for_quorum()
         })?;
         let backlog =
             PausedWriter::wait_for(dispatcher, THREAD_TIMEOUT).ok_or_else(stuck_log)?.backlog;
@@ -338,7 +338,7 @@ impl TrafficPause<'_> {
             if begun.elapsed() >= limit {
                 return Ok(());
             }
-            nap(orders, INTERVAL)?;
+            sleep_unless_stopped(orders, INTERVAL)?;
         }
     }
 }
@@ -374,7 +374,7 @@ impl Exec<'_> {
         let server = self.server;
         self.files.ensure(Depth::Quick).map_err(unusable_files)?;
         server.wait_for_leader(orders)?;
-        let limit = server.weigh_pause(orders)?;
+        let limit = server.check_pause(orders)?;
         leadership_transfer::set_stopping(&server.dispatcher, true);
         let refusal = self.pause(limit, before, orders);
         leadership_transfer::set_stopping(&server.dispatcher, false);
@@ -409,7 +409,7 @@ impl Exec<'_> {
                     return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));
                 }
             }
-            nap(orders, INTERVAL)?;
+            sleep_unless_stopped(orders, INTERVAL)?;
         }
     }
 
@@ -429,7 +429,7 @@ impl Exec<'_> {
         question["leader"] = probed;
         let Err(refusal) = check::ask(&self.program, &question, orders) else { return Ok(()) };
         // The leader may have just stepped down for a reload of its own.
-        nap(orders, ENSEMBLE_INTERVAL)?;
+        sleep_unless_stopped(orders, ENSEMBLE_INTERVAL)?;
         let has_rejoined =
             u128::from(dispatcher.services.uptime_ms()) + 1 < begun.elapsed().as_millis();
         let has_changed = has_rejoined || leader().is_none();

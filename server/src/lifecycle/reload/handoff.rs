@@ -65,7 +65,7 @@ impl HandoffState {
         let left = self.left.iter().map(|it| json!([it.number, it.session.0, it.peer.to_string()]));
         let parcel = json!({
             "version": VERSION,
-            "content": self.content.as_deref().map(to_text),
+            "content": self.content.as_deref().map(to_base64),
             "started_ms": self.started_ms,
             "paused_ms": self.paused_ms,
             "was_serving": self.was_serving,
@@ -101,7 +101,7 @@ impl HandoffState {
             peer,
         });
         Some(Self {
-            content: from_text(&field!("content")),
+            content: from_base64(&field!("content")),
             started_ms: field!("started_ms"),
             paused_ms: field!("paused_ms"),
             was_serving: field!("was_serving"),
@@ -130,11 +130,11 @@ pub fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
     Some((RawFd::from_be_bytes(*number), u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
-pub fn to_text(bytes: &[u8]) -> String {
+pub fn to_base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-pub fn from_text(text: &Value) -> Option<Vec<u8>> {
+pub fn from_base64(text: &Value) -> Option<Vec<u8>> {
     STANDARD.decode(text.as_str()?).ok()
 }
 

@@ -181,7 +181,7 @@ impl InheritedState {
             }
             if connection.session != SessionId::NONE {
                 judge
-                    .objection(&connection.identities, connection.is_login_over)
+                    .close_reason(&connection.identities, connection.is_sasl_finished)
                     .map_or(Ok(()), Err)?;
             }
             listeners.limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
@@ -288,14 +288,14 @@ impl Installed {
             DescriptorSupply::at(&socket);
             let stream = Stream::from(mio::net::TcpStream::from_std(socket));
             let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
-            let (limits_later, is_by_secure_port, identities) = (None, false, Vec::new());
+            let (limits_after_handshake, is_by_secure_port, identities) = (None, false, Vec::new());
             adopted[usize::from(id.front)].push(Adopted {
                 slot: id.slot,
                 accepted: Accepted {
                     stream,
                     peer,
                     admission,
-                    limits_later,
+                    limits_after_handshake,
                     is_by_secure_port,
                     identities,
                 },
@@ -363,7 +363,7 @@ impl PendingReload {
         outcome.text.lines().for_each(|line| log!(level, "{line}"));
         if let Some((what, since_ms)) = parcel.repaired {
             let damage = FileCorruption { what, since_ms, repair: Repair::Done };
-            if damage.is_reported(clock::now_ms()) && health.file_damage().is_none() {
+            if damage.is_reported(clock::now_ms()) && health.file_corruption().is_none() {
                 health.set_file_damage(damage);
             }
         }

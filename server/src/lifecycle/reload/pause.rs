@@ -40,7 +40,7 @@ impl Load {
         Self { nodes: tree.node_count() as u64, data_bytes, backlog, ..Self::default() }
     }
 
-    fn usual_ns(&self) -> u64 {
+    fn baseline_ns(&self) -> u64 {
         self.nodes * NODE_NS
             + self.data_bytes * DATA_BYTE_NS
             + self.backlog.txns * TXN_NS
@@ -72,18 +72,18 @@ impl Speed {
     }
 
     fn after(load: &Load, took: Duration) -> Self {
-        match load.usual_ns() {
+        match load.baseline_ns() {
             ..MIN_CALIBRATION_NS => Self(100),
-            usual_ns => {
+            baseline_ns => {
                 // The fixed startup cost must not scale with the tree.
                 let took = took.saturating_sub(Duration::from_millis(START_MS));
-                Self((took.as_nanos() as u64 * 100 / usual_ns).max(MIN_PERCENT))
+                Self((took.as_nanos() as u64 * 100 / baseline_ns).max(MIN_PERCENT))
             }
         }
     }
 
     pub fn pause_ms(self, load: &Load, is_member: bool) -> u64 {
-        START_MS + u64::from(is_member) * JOINING_MS + load.usual_ns() / 1_000_000 * self.0 / 100
+        START_MS + u64::from(is_member) * JOINING_MS + load.baseline_ns() / 1_000_000 * self.0 / 100
     }
 }
 

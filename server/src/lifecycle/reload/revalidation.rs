@@ -35,7 +35,7 @@ fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
         "has_sasl_provider": security.providers.sasl,
         "enforced": security.enforced_schemes,
         // A fingerprint of the secret: the password for an id that no session has.
-        "session_secret": handoff::to_text(&schemes.session_password(SessionId::NONE)),
+        "session_secret": handoff::to_base64(&schemes.session_password(SessionId::NONE)),
     })
 }
 
@@ -61,9 +61,13 @@ impl<'a> Revalidator<'a> {
         Self { schemes, before, now: options(config, schemes), logins: book.judge(&before["sasl"]) }
     }
 
-    /// Returns the reason to close a session's connection, if any. `is_login_over` means that its
-    /// SASL exchange has finished, successfully or not.
-    pub fn objection(&self, identities: &[Identity], is_login_over: bool) -> Option<&'static str> {
+    /// Returns the reason to close a session's connection, if any. `is_sasl_finished` means that
+    /// its SASL exchange has finished, successfully or not.
+    pub fn close_reason(
+        &self,
+        identities: &[Identity],
+        is_sasl_finished: bool,
+    ) -> Option<&'static str> {
         let has_changed = |name: &str| self.before[name] != self.now[name];
         if has_changed("session_secret") {
             return Some(
@@ -80,17 +84,17 @@ impl<'a> Revalidator<'a> {
         }
         let has_login = ids_of("sasl", identities).next().is_some();
         for id in ids_of("sasl", identities) {
-            let objection =
+            let close_reason =
                 *self.logins.get(id).unwrap_or(&Some("its SASL identity cannot be revalidated"));
-            if objection.is_some() {
-                return objection;
+            if close_reason.is_some() {
+                return close_reason;
             }
         }
         if has_login && has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false {
             return Some("the SASL authProvider has been removed");
         }
         let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.keeps_failed;
-        if is_login_over && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
+        if is_sasl_finished && !has_login && self.schemes.sasl().is_some_and(refuses_failed) {
             return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");
         }
         // Under unchanged rules it is a new client, which is about to authenticate.
@@ -102,7 +106,7 @@ impl<'a> Revalidator<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sasl::scheme_options_with_book;
+    use crate::sasl::scheme_options_with_registry;
     use oxkeeper_config::args::{self, Invocation};
     use oxkeeper_monitor::metrics::Metrics;
     use std::sync::Arc;
@@ -111,7 +115,8 @@ mod tests {
         let flags = properties.split_whitespace().map(|it| format!("-Dzookeeper.{it}"));
         let Ok(Invocation::Serve(request)) = args::parse(flags, |_| None) else { panic!() };
         let config = oxkeeper_config::load(&request).expect("valid").config;
-        let (options, book) = scheme_options_with_book(&config, &Metrics::new()).expect("valid");
+        let (options, book) =
+            scheme_options_with_registry(&config, &Metrics::new()).expect("valid");
         (config, Schemes::new(&options).expect("valid"), book)
     }
 
@@ -140,7 +145,7 @@ mod tests {
             let judge = Revalidator::new(&terms, &config, &schemes, &book);
             let is_closed = |id: Option<&str>| {
                 let identity = id.map(|id| Identity::new("digest", id));
-                judge.objection(identity.as_slice(), false).is_some()
+                judge.close_reason(identity.as_slice(), false).is_some()
             };
             assert_eq!(
                 [None, Some("a:x"), Some("c:x")].map(is_closed),

@@ -164,7 +164,7 @@ fn report(answers: &[Answer], survey: &FanOut<'_>) -> Stopped {
     }
 }
 
-fn bar_question(session: SessionId) -> Disconnect {
+fn ban_request(session: SessionId) -> Disconnect {
     Disconnect { session: Some(Session(session)), bar_ms: Some(BAN_MS), ..Disconnect::default() }
 }
 
@@ -266,8 +266,8 @@ impl ClientAdmin {
         let (mut survey, by) = (FanOut::new(self), operator.name());
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
         let answers = survey.ask(&match timeout_ms {
-            Some(_) => bar_question(session),
-            None => Disconnect { bar_ms: None, ..bar_question(session) },
+            Some(_) => ban_request(session),
+            None => Disconnect { bar_ms: None, ..ban_request(session) },
         });
         let mut report = report(&answers, &survey);
         let is_home = |answer: &&Answer| answer.told.is_local;
@@ -360,7 +360,7 @@ impl ClientAdmin {
             return true;
         }
         let (mut survey, begun_ms) = (FanOut::new(self), clock::now_ms());
-        let answers = survey.ask(&bar_question(session));
+        let answers = survey.ask(&ban_request(session));
         ending.notice.hear(clock::now_ms(), &answers, survey.is_whole());
         // The answers say nothing about the time after the round began.
         let outcome = match begun_ms >= ending.notice.end_ms() {

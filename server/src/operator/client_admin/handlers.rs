@@ -113,7 +113,7 @@ fn each_connection(
             }
             front.connections_in(slots).for_each(|info| visit(reactor, &front, info));
             drop(front);
-            on_call.dispatcher.let_others_in();
+            on_call.dispatcher.yield_to_waiters();
         }
     }
 }
@@ -257,7 +257,7 @@ fn disconnect(on_call: &ClientAdmin, question: &Disconnect) -> DisconnectRespons
     let mut has_returned = false;
     if let (Some(session), Some(for_ms)) = (session, bar_ms) {
         for reactor in &dispatcher.reactors {
-            has_returned |= unpoisoned(reactor.front.lock()).bar(now, session, for_ms);
+            has_returned |= unpoisoned(reactor.front.lock()).ban(now, session, for_ms);
         }
     }
     let is_chosen = |info: &ConnectionInfo| {

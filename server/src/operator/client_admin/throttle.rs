@@ -27,12 +27,12 @@ pub struct Throttle {
 
 impl Throttle {
     /// Measures CPU time, for queries that mostly wait for other servers.
-    pub fn of_processor_time() -> Self {
+    pub fn by_cpu_time() -> Self {
         Self::new(ClockId::ThreadCPUTime)
     }
 
     /// Measures elapsed time, for queries that compete with the transaction log for the disk.
-    pub fn of_elapsed_time() -> Self {
+    pub fn by_elapsed_time() -> Self {
         Self::new(ClockId::Monotonic)
     }
 
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn work_earns_a_rest_and_a_crowd_is_refused() {
-        let gate = Throttle::of_elapsed_time();
+        let gate = Throttle::by_elapsed_time();
         let status = || gate.pass(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
         let work = || {
             let begun = Instant::now();

@@ -171,7 +171,7 @@ impl Caller<'_> {
                     .for_each(&mut keep);
             }
             drop(tree);
-            dispatcher.let_others_in();
+            dispatcher.yield_to_waiters();
             if begun.elapsed() > SEARCH_TIME || self.on_call.is_stopping() {
                 return Err(Refusal::new(
                     503,

@@ -73,7 +73,7 @@ impl Views {
                 clients.extend(slice.iter().map(|info| Client {
                     connection: connection_view(info),
                     identities: info.identities.clone(),
-                    processor_ns: info.stats.processor_ns,
+                    cpu_ns: info.stats.cpu_ns,
                     bytes_in: info.stats.received_bytes,
                     bytes_out: info.stats.sent_bytes,
                     unsent_bytes: info.unsent_bytes as u64,

@@ -86,7 +86,7 @@ impl ElectionLinks {
     }
 
     /// Sends an RPC frame, and returns false if that is not possible at once.
-    pub fn send_letter(
+    pub fn send_rpc_frame(
         &mut self,
         registry: &Registry,
         to: Sid,
@@ -107,7 +107,7 @@ impl ElectionLinks {
 
     /// Returns the RPC frames since the last call. Those of servers outside the configuration are
     /// dropped, except for membership requests: their sender may be about to join, or have left.
-    pub fn take_letters(&mut self) -> Vec<(Sid, RpcFrame)> {
+    pub fn take_rpc_frames(&mut self) -> Vec<(Sid, RpcFrame)> {
         let mut letters = std::mem::take(&mut self.letters);
         letters.retain(|(from, letter)| {
             self.members.contains_key(from)

@@ -160,7 +160,7 @@ fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
     };
     // Messages quote the file.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
-        *message = text::harmless(message);
+        *message = text::escape_controls(message);
     }
     outcome
 }

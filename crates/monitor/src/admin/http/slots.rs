@@ -43,7 +43,7 @@ impl Priority {
         }
     }
 
-    fn most_working(self, places: usize) -> usize {
+    fn max_working(self, places: usize) -> usize {
         let usual = (places * 7 / 8).max(1);
         match self {
             Self::Normal => usual,
@@ -203,7 +203,7 @@ impl Slot {
     pub(super) fn work(&self, urgency: Priority) -> io::Result<()> {
         let must_wait = |table: &mut Table| {
             self.entry(table).state == State::Waits
-                && table.count(State::Works) >= urgency.most_working(table.most)
+                && table.count(State::Works) >= urgency.max_working(table.most)
         };
         let waited = self.places.changed.wait_while(self.places.table(), must_wait);
         let mut table = unpoisoned(waited);

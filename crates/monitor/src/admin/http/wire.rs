@@ -54,7 +54,7 @@ impl Wire<'_> {
         let mut unsent = Vec::new();
         let outcome = session.receive(received, &mut self.buffer, &mut unsent);
         if let Ok(Phase::Plain) = outcome {
-            self.handler.takes_plain();
+            self.handler.note_plaintext();
             self.tls = None;
         }
         // After an error this is the alert that tells the client why.
@@ -124,7 +124,7 @@ enum Framing {
 }
 
 /// Answers requests until one side closes the connection.
-pub(super) fn converse(
+pub(super) fn serve_requests(
     wire: &mut Wire<'_>,
     connection: &Connection,
     most_requests: usize,
@@ -160,7 +160,7 @@ pub(super) fn converse(
             framing: head.framing,
             expects_continue: head.expects_continue,
             deadline: Instant::now() + BODY_TIMEOUT,
-            patience: None,
+            read_timeout: None,
             urgency: Some(urgency),
         };
         let response = handler.handle(&head.request, &mut body);
@@ -343,7 +343,7 @@ pub struct Body<'a, 'w> {
     expects_continue: bool,
     deadline: Instant,
     /// Limit for one read; by default that of the connection.
-    patience: Option<Duration>,
+    read_timeout: Option<Duration>,
     /// That of the request, as long as the handler works on it.
     urgency: Option<Priority>,
 }
@@ -362,8 +362,8 @@ impl Body<'_, '_> {
 
     /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It
     /// can be repeated.
-    pub fn look_up_after(&mut self, patience: Duration) {
-        self.patience = Some(patience);
+    pub fn look_up_after(&mut self, read_timeout: Duration) {
+        self.read_timeout = Some(read_timeout);
     }
 
     /// Reads the whole body.
@@ -413,8 +413,8 @@ impl Body<'_, '_> {
             return Err(io::Error::other("request timed out"));
         }
         let deadline = self
-            .patience
-            .map_or(self.deadline, |patience| self.deadline.min(Instant::now() + patience));
+            .read_timeout
+            .map_or(self.deadline, |read_timeout| self.deadline.min(Instant::now() + read_timeout));
         let has_more = self.wait_for_client(|wire| wire.fill(deadline))?;
         if has_more { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
@@ -451,7 +451,7 @@ impl Body<'_, '_> {
             return Ok(());
         }
         // Trailing fields are ignored.
-        self.patience = None;
+        self.read_timeout = None;
         for _ in 0..MAX_HEADERS {
             if self.line()?.is_empty() {
                 self.framing = Framing::Done;

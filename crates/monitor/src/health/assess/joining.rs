@@ -2,7 +2,7 @@
 //! reason ([`oxkeeper_zab::Waiting`]); this module assigns a severity based on how long it has
 //! lasted.
 
-use super::{Draft, LONG_MS, age_ms, patience_ms};
+use super::{Draft, LONG_MS, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, MemberHealth, Presence, Severity};
 use oxkeeper_zab::{JoinStep, Obstacle, Sid};
 
@@ -25,7 +25,8 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<Draft> {
         return Vec::new();
     };
     let lasts_ms = age_ms(facts, facts.service.since_ms);
-    let severity = if lasts_ms > patience_ms(facts) { Severity::Critical } else { Severity::Note };
+    let severity =
+        if lasts_ms > grace_period_ms(facts) { Severity::Critical } else { Severity::Note };
     let presence = |sid: Sid| Some(members.iter().find(|member| member.sid == sid)?.presence);
     let is_missing = |sid: Sid| presence(sid) == Some(Presence::Missing);
     let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(Presence::Unknown);
@@ -76,7 +77,7 @@ fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
     match step {
         Some(JoinStep::Flushing) => Draft::new(
             Kind::AwaitingDisk,
-            after(patience_ms(facts), Severity::Critical),
+            after(grace_period_ms(facts), Severity::Critical),
             "this server cannot vote until its transaction log is flushed",
             "check whether the dataLogDir disk is full or slow; the server joins automatically \
              after the flush",

@@ -1,6 +1,6 @@
 //! The health check `membership`: how serious a wait of `oxkeeper.autoReconfig` is.
 
-use super::{Draft, HealthHistory, age_ms, patience_ms};
+use super::{Draft, HealthHistory, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::membership::Wait;
 
@@ -11,9 +11,9 @@ pub(super) fn finding(facts: &Facts, past: &HealthHistory) -> Option<Draft> {
     let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
     let (grace_ms, severity) = match wait {
         Wait::Founder(_) | Wait::RecordedVoters { .. } | Wait::OtherLeader { .. } => {
-            (patience_ms(facts), Severity::Critical)
+            (grace_period_ms(facts), Severity::Critical)
         }
-        Wait::Remaining(_) => (patience_ms(facts), Severity::Warning),
+        Wait::Remaining(_) => (grace_period_ms(facts), Severity::Warning),
         Wait::Surplus(_) | Wait::OwnAddress | Wait::Unreachable(_) => {
             (ROLLOUT_GRACE_MS, Severity::Warning)
         }

@@ -97,7 +97,7 @@ fn a_real_znode_switches_the_dialect_off_while_it_exists() {
     world.ask(java, Op::creation(1, FLAGS_PATH, EPHEMERAL, perms::ALL));
     assert!(marked.iter().all(|client| world.is_closed(*client)) && !world.is_closed(java));
     let Member { tree, front, .. } = &mut world.members[0];
-    let expected = Offer { features: Features::NONE, hindrance: Some(Restriction::RealNode) };
+    let expected = Offer { features: Features::NONE, restriction: Some(Restriction::RealNode) };
     assert_eq!(dialects[0].offer(tree), expected);
     assert!(!front.restore_keeper_mark(tree, java.slot, Features::READS));
 
@@ -115,7 +115,7 @@ fn a_mark_is_restored_only_where_the_option_is_on() {
     let clients = [0, 1].map(|at| world.client(at, 30_000));
     let mut restore = |client: Client, features| {
         let Member { tree, front, .. } = &mut world.members[client.member];
-        (front.restore_keeper_mark(tree, client.slot, features), front.keeper_mark(client.slot))
+        (front.restore_keeper_mark(tree, client.slot, features), front.keeper_features(client.slot))
     };
     assert_eq!(restore(clients[1], Features::NONE), (true, Features::NONE));
     assert_eq!(restore(clients[1], Features::ALL), (false, Features::NONE));
@@ -127,7 +127,7 @@ fn a_mark_is_restored_only_where_the_option_is_on() {
 #[test]
 fn under_a_leader_without_the_dialect_only_reads_are_offered() {
     let (mut world, dialects) = Ensemble::speaking([true, true, false], |_| {});
-    let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).hindrance);
+    let offers = [0, 2].map(|at| dialects[at].offer(&world.members[at].tree).restriction);
     assert_eq!(offers, [Some(Restriction::Leader), Some(Restriction::Disabled)]);
     let reader = world.clickhouse_with(0, Features::READS);
     for op in &alone()[1..] {
@@ -161,7 +161,7 @@ fn a_member_in_read_only_mode_offers_only_reads() {
     now.mono_ms += 2000;
     core.handle(now, tree, Input::Tick);
     assert!(core.is_read_only());
-    let expected = Offer { features: Features::READS, hindrance: Some(Restriction::NoLeader) };
+    let expected = Offer { features: Features::READS, restriction: Some(Restriction::NoLeader) };
     assert_eq!(dialects[0].offer(tree), expected);
 }
 

@@ -57,7 +57,7 @@ impl Peer {
 
     /// Returns whether this learner has not heard its leader, or this leader no quorum, for the
     /// configured silence timeout. Always false without leases.
-    pub(in crate::peer) fn is_out_of_touch(&self, now_ms: u64) -> bool {
+    pub(in crate::peer) fn has_heartbeat_timed_out(&self, now_ms: u64) -> bool {
         match &self.state {
             State::Leading(leading) => leading.is_unanswered(now_ms, &self.shared),
             _ => self.leader_silence_ms(now_ms) >= Some(self.shared.silence_timeout_ms()),
@@ -81,7 +81,7 @@ impl Peer {
     /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
     /// they reach the leader. An election would then restart all session timeouts for nothing.
     pub(in crate::peer) fn note_unanswered(&mut self, now_ms: u64, unanswered_ms: u64) {
-        if unanswered_ms >= VALID_MS + 2 * self.shared.vitals.lock().round_trip_ms() {
+        if unanswered_ms >= VALID_MS + 2 * self.shared.leases.lock().round_trip_ms() {
             self.doubts.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
         }
     }
@@ -89,7 +89,7 @@ impl Peer {
     /// After a heartbeat timeout, ends the role if the voters agree, and queries them otherwise.
     /// Call on every tick.
     pub(in crate::peer) fn watch_leader(&mut self, now_ms: u64) {
-        let Some(leader) = self.leader().filter(|_| self.is_out_of_touch(now_ms)) else {
+        let Some(leader) = self.leader().filter(|_| self.has_heartbeat_timed_out(now_ms)) else {
             self.doubts.asked_ms = None;
             return;
         };
@@ -106,7 +106,7 @@ impl Peer {
             && !mutant!(SilenceTolerated)
         {
             // The others wait for this agreement.
-            self.send_doubts(leader, Suspicion { epoch, is_question: false });
+            self.send_suspicions(leader, Suspicion { epoch, is_question: false });
             let heard_ms = now_ms - self.leader_silence_ms(now_ms).unwrap_or(0);
             self.pauses.suspect(Suspect { leader, heard_ms, is_offline: self.is_leader_offline() });
             self.leave(now_ms, LEADER_SILENT);
@@ -127,7 +127,7 @@ impl Peer {
         }
         if self.doubts.asked_ms.is_none_or(|asked_ms| now_ms >= asked_ms + HEARTBEAT_MS) {
             self.doubts.asked_ms = Some(now_ms);
-            self.send_doubts(leader, Suspicion { epoch, is_question: true });
+            self.send_suspicions(leader, Suspicion { epoch, is_question: true });
         }
     }
 
@@ -150,7 +150,7 @@ impl Peer {
     }
 
     /// Sends a doubt to the other voters. A leader also tells its observers.
-    fn send_doubts(&mut self, leader: Sid, doubt: Suspicion) {
+    fn send_suspicions(&mut self, leader: Sid, doubt: Suspicion) {
         let Some(election) = &mut self.election else { return };
         let (me, config) = (self.shared.me(), &self.shared.config);
         let others = config.members.keys().filter(|sid| ![me, leader].contains(sid));
@@ -160,7 +160,7 @@ impl Peer {
     }
 
     /// Handles another server's suspicion of a leader.
-    pub(in crate::peer) fn hear_doubt(&mut self, now_ms: u64, from: Sid, doubt: Suspicion) {
+    pub(in crate::peer) fn handle_suspicion(&mut self, now_ms: u64, from: Sid, doubt: Suspicion) {
         let is_own_leader = match &self.state {
             State::Following(following) => following.epoch() == doubt.epoch,
             State::Leading(leading) => leading.epoch() == doubt.epoch,
@@ -172,7 +172,7 @@ impl Peer {
         // To the leader itself, an agreement means that this server has left.
         let agrees = !is_own_leader
             || (self.leader() != Some(from)
-                && self.is_out_of_touch(now_ms)
+                && self.has_heartbeat_timed_out(now_ms)
                 && !self.is_pause_tolerated(now_ms));
         if doubt.is_question
             && agrees

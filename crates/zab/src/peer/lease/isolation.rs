@@ -52,7 +52,7 @@ impl Peer {
         self.leaderless.is_some()
             && self.prospects.has_ended_silently
             && now_ms < self.shared.confirmed_ms + self.isolation_limit_ms()
-            && !self.shared.vitals.lock().is_quorum_refused(now_ms)
+            && !self.shared.leases.lock().is_quorum_refused(now_ms)
     }
 
     /// Whether this server refuses new clients, since it hears neither a leader nor a quorum.
@@ -72,7 +72,7 @@ impl Peer {
         // When the network is back, the first thing that an isolated server gets may be a reset
         // from those that gave up on it. So the age of the lease decides, not how the role ends. A
         // healthy lease is up to two round trips old.
-        let round_trip_ms = self.shared.vitals.lock().round_trip_ms();
+        let round_trip_ms = self.shared.leases.lock().round_trip_ms();
         let stale_ms = self.shared.silence_timeout_ms() + round_trip_ms;
         let age_ms = (now_ms + HEARTBEAT_MS).saturating_sub(self.lease_base_ms());
         self.prospects.has_ended_silently = self.was_leased() && age_ms >= stale_ms;
@@ -95,13 +95,13 @@ impl Peer {
     /// An observer without a lease waits syncLimit for a silent leader and keeps its clients
     /// meanwhile. That is safe with ZooKeeper voters, which wait equally long before an election.
     /// Oxkeeper elects sooner, so the new leader adds the difference.
-    pub fn first_count_ms(&self, now_ms: u64, timeout_ms: u64) -> u64 {
-        if self.election.is_none() || !self.shared.takes_leases() {
+    pub fn session_timer_start_ms(&self, now_ms: u64, timeout_ms: u64) -> u64 {
+        if self.election.is_none() || !self.shared.supports_leases() {
             return now_ms;
         }
         let unleased_ms = self
             .shared
-            .vitals
+            .leases
             .lock()
             .unleased_ms()
             .filter(|_| self.shared.counts.last_cause == ElectionCause::Silence);
@@ -111,7 +111,7 @@ impl Peer {
     }
 
     /// Re-evaluates whether a leader can be expected. Call on every tick and role change.
-    pub(in crate::peer) fn watch_prospects(&mut self, now_ms: u64) {
+    pub(in crate::peer) fn update_isolation(&mut self, now_ms: u64) {
         if self.election.is_none() {
             return;
         }
@@ -125,25 +125,25 @@ impl Peer {
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
-        let is_out_of_touch = self.is_out_of_touch(now_ms);
-        let is_adrift = is_out_of_touch || self.leaderless.is_some();
+        let has_heartbeat_timed_out = self.has_heartbeat_timed_out(now_ms);
+        let is_leaderless = has_heartbeat_timed_out || self.leaderless.is_some();
         // A server that is still in its role may be heard again at any moment, so any quorum in
         // reach is a prospect for it.
-        let prospect_ms = match is_adrift && !is_joining {
-            true => self.shared.vitals.lock().quorum_reached_ms(now_ms, !is_out_of_touch),
+        let prospect_ms = match is_leaderless && !is_joining {
+            true => self.shared.leases.lock().quorum_reached_ms(now_ms, !has_heartbeat_timed_out),
             false => now_ms,
         };
         self.prospects.prospect_ms = self.prospects.prospect_ms.max(prospect_ms);
         let unanswered_ms = self.shared.awake.silence_ms(self.prospects.prospect_ms, now_ms);
-        if is_out_of_touch {
+        if has_heartbeat_timed_out {
             self.note_unanswered(now_ms, unanswered_ms);
         }
         let has_prospect = unanswered_ms < WITHOUT_PROSPECT_MS;
-        let is_silent = is_out_of_touch || self.is_in_silent_outage(now_ms);
+        let is_silent = has_heartbeat_timed_out || self.is_in_silent_outage(now_ms);
         if is_silent {
             self.prospects.silent_ms = now_ms;
         }
-        let shared_ms = || self.shared.vitals.lock().quorum_reached_ms(now_ms, true);
+        let shared_ms = || self.shared.leases.lock().quorum_reached_ms(now_ms, true);
         let outage = match is_silent {
             true if !has_prospect => Outage::Isolated,
             true if now_ms < shared_ms() + 3 * HEARTBEAT_MS => Outage::Shared,
@@ -158,14 +158,14 @@ impl Peer {
                 .is_some_and(|(since_ms, _)| now_ms < since_ms + self.sync_limit_ms());
         let is_searching = !is_joining && (is_silent || (has_prospect && is_recent));
         let probes_until_ms = if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 };
-        self.shared.vitals.lock().set_adrift(is_adrift, probes_until_ms);
+        self.shared.leases.lock().set_leaderless(is_leaderless, probes_until_ms);
         self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
     }
 
     fn set_outage(&mut self, now_ms: u64, outage: Outage) {
         let is_isolated = outage == Outage::Isolated;
         if std::mem::replace(&mut self.prospects.outage, outage) != outage {
-            self.shared.vitals.lock().set_outage(outage);
+            self.shared.leases.lock().set_outage(outage);
             if is_isolated {
                 info!(
                     "Neither a leader nor a quorum is reachable; refusing new clients, and \
@@ -176,7 +176,7 @@ impl Peer {
         let limit_ms = self.isolation_limit_ms();
         if is_isolated
             && now_ms.saturating_sub(self.lease_base_ms()) >= limit_ms
-            && self.shared.vitals.lock().revoke(now_ms)
+            && self.shared.leases.lock().revoke(now_ms)
         {
             info!("No contact with a quorum for {limit_ms} ms; closing all client connections");
         }

@@ -87,7 +87,7 @@ impl Exec<'_> {
         let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
         let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
             let socket = reactors[usize::from(id.front)].socket(id.slot);
-            let Some(socket) = socket.filter(|socket| socket.may_be_carried) else { return false };
+            let Some(socket) = socket.filter(|socket| socket.survives_reload) else { return false };
             connection.extra = handoff::encode_socket(socket.number, socket.begun_ms);
             true
         });
@@ -177,7 +177,7 @@ impl Exec<'_> {
         let (server, services) = (self.server, &self.server.dispatcher.services);
         let numbers = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
-        let damage = services.health.file_damage();
+        let damage = services.health.file_corruption();
         let mut remarks = self.unread_settings(&services.config);
         let repaired_now = damage.as_ref().filter(|it| it.since_ms >= self.begun_ms);
         remarks
@@ -266,7 +266,7 @@ fn leave_out(
         for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept.contains(&it.number)) {
             let session = front.session(slot);
             if session != SessionId::NONE && !socket.is_ending {
-                let reason = match front.is_logging_in(slot) {
+                let reason = match front.is_authenticating(slot) {
                     true => "its SASL authentication did not finish in time",
                     false => "it cannot be preserved across a reload",
                 };

@@ -58,7 +58,7 @@ pub fn answer(
                         committed. Run `oxkeeper history` to read its data files directly.";
             return Err(Refusal(503, text.to_owned()));
         }
-        let reader = Reader::of_today(attached, ids, path)?;
+        let reader = Reader::authorize(attached, ids, path)?;
         let deadline = Cell::new(Instant::now() + SEARCH_TIME);
         let proceed = || Instant::now() < deadline.get() && !services.is_stopping();
         let source = Source::new(services.config.snap_dir(), services.config.log_dir());
@@ -151,7 +151,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Checks the current ACLs.
-    fn of_today(attached: &'a Attached, ids: &'a [Identity], path: &str) -> Result<Self, Refusal> {
+    fn authorize(attached: &'a Attached, ids: &'a [Identity], path: &str) -> Result<Self, Refusal> {
         let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
         let nodes: Vec<_> =
             tree.nodes_along(path).map(|node| (node.acl().clone(), node.stat())).collect();

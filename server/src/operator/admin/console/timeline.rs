@@ -5,7 +5,7 @@
 //! [`MAX_SAMPLES`] and [`MAX_EVENTS`] bound its memory.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::operator::health::{self, story_of_election};
+use crate::operator::health::{self, describe_election};
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console::{Incident, Timeline};
 use oxkeeper_monitor::health::Finding;
@@ -231,7 +231,7 @@ impl Recorder {
             let mut records = unpoisoned(self.records.lock());
             if let Some((leader, counts)) = found.filter(|(leader, _)| self.leader != Some(*leader))
             {
-                records.note_moment(now.wall_ms, story_of_election(leader, &counts));
+                records.note_moment(now.wall_ms, describe_election(leader, &counts));
                 self.leader = Some(leader);
             }
             records.note_conditions(now.wall_ms, conditions);
