@@ -1,9 +1,9 @@
 //! `oxkeeper certs`: writes a CA, server and client certificates, and the configuration snippets
-//! that use them. [`authority`] generates the certificates.
+//! that use them. [`ca`] generates the certificates.
 
-mod authority;
+mod ca;
 
-use authority::{Authority, Holder, Role, SECONDS_PER_DAY};
+use ca::{CertificateAuthority, Holder, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
 use oxkeeper_datadir::Failure;
@@ -24,7 +24,7 @@ const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 /// The longest name that leaves room for the rest of a file's name.
-const LONGEST_NAME_BYTES: usize = 230;
+const MAX_NAME_BYTES: usize = 230;
 
 pub fn arguments(command: Command) -> Command {
     let option = |name: &'static str, value: &'static str, help: &'static str| {
@@ -128,7 +128,7 @@ fn holder(role: Role, text: &str) -> Result<Holder, String> {
     let name = names.next().unwrap_or_default();
     let other_names: Vec<String> = names.collect();
     let is_plain = |name: &str, signs: &str| {
-        (1..=LONGEST_NAME_BYTES).contains(&name.len())
+        (1..=MAX_NAME_BYTES).contains(&name.len())
             && name.chars().all(|sign| sign.is_ascii_alphanumeric() || signs.contains(sign))
     };
     let is_host = |name: &str| {
@@ -181,7 +181,7 @@ fn file_names(holder: &Holder) -> (String, String) {
 }
 
 /// Loads the directory's CA, or creates one.
-fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
+fn open_authority(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
     let (file, key_file) = (directory.join(AUTHORITY_FILE), directory.join(AUTHORITY_KEY_FILE));
     let read = |path: &Path| match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
@@ -197,9 +197,11 @@ fn open_authority(directory: &Path, now: i64) -> Result<Authority, Failure> {
         ))
     };
     let authority = match (read(&file)?, read(&key_file)?) {
-        (Some(pem), Some(key)) => Authority::read(pem, &key).map_err(|error| refusal(&error))?,
+        (Some(pem), Some(key)) => {
+            CertificateAuthority::read(pem, &key).map_err(|error| refusal(&error))?
+        }
         (None, None) => {
-            let authority = Authority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
+            let authority = CertificateAuthority::new(now, now + AUTHORITY_DAYS * SECONDS_PER_DAY)
                 .map_err(|error| Failure::unexpected(error.to_string()))?;
             replace(&key_file, &authority.key_pem(), PRIVATE)?;
             replace(&file, &authority.pem, PUBLIC)?;

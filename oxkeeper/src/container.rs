@@ -6,11 +6,11 @@
 //! that user. `zookeeper-env.sh` and `java.env` may contain only assignments.
 
 mod client_tls;
-mod protection;
+mod security_settings;
 mod variables;
 
 use crate::locate::{self, Destination};
-use crate::{ended, security, words};
+use crate::{ended, four_letter, security};
 use oxkeeper_config::{Outline, environment};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Properties;
@@ -30,13 +30,13 @@ const USER: u32 = 1000;
 type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Suffix of a variable whose value is read from a file, such as a mounted Secret.
-const OF_FILE: &str = "_FILE";
+const FILE_SUFFIX: &str = "_FILE";
 
 /// Returns an environment variable, or the content of the file named by `<name>_FILE`.
 fn variable_or_file(name: &str) -> Option<String> {
     let of_process = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let Some(file) =
-        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{OF_FILE}"))).flatten()
+        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{FILE_SUFFIX}"))).flatten()
     else {
         return of_process(name);
     };
@@ -45,7 +45,7 @@ fn variable_or_file(name: &str) -> Option<String> {
             Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
         }
         Err(error) => {
-            eprintln!("{name}{OF_FILE}={file}: {error}");
+            eprintln!("{name}{FILE_SUFFIX}={file}: {error}");
             None
         }
     }
@@ -90,7 +90,7 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
         matches!(files, [Ok(named), Ok(own)] if named == own)
     };
     let mut options = match arguments.first().map(String::as_str) {
-        Some("cli") => Vec::from_iter(login_of("Client {", variable)),
+        Some("cli") => Vec::from_iter(jaas_option("Client {", variable)),
         Some("preflight") if arguments.iter().any(is_own_file) => server_auth_options(variable),
         Some("status" | "4lw") => Vec::new(),
         _ => return,
@@ -105,20 +105,21 @@ fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
 
 fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
     // A zoo.cfg that was not made from the variables lacks these lines.
-    let lines = protection::login_lines(variable).into_iter();
+    let lines = security_settings::client_sasl_lines(variable).into_iter();
     let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
-    login_of("Server {", variable).into_iter().chain(lines).collect()
+    jaas_option("Server {", variable).into_iter().chain(lines).collect()
 }
 
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
 /// Returns the option that names the JAAS file of this container, if there is one with this section
 /// and the flags name no other.
-fn login_of(section: &str, variable: Variable<'_>) -> Option<String> {
+fn jaas_option(section: &str, variable: Variable<'_>) -> Option<String> {
     let has_section =
         |file: &PathBuf| fs::read_to_string(file).is_ok_and(|text| text.contains(section));
     let [usual, spare] = jaas_files(variable);
-    let files = [Some(spare).filter(|_| protection::asks_for_logins(variable)), Some(usual)];
+    let files =
+        [Some(spare).filter(|_| security_settings::requires_client_sasl(variable)), Some(usual)];
     let file =
         files.into_iter().flatten().find(has_section).filter(|_| !names_jaas_file(variable))?;
     Some(format!("{JAAS_OPTION}{}", file.display()))
@@ -135,14 +136,18 @@ fn names_jaas_file(variable: Variable<'_>) -> bool {
 fn jaas_files(variable: Variable<'_>) -> [PathBuf; 2] {
     let data = variable("ZOO_DATA_DIR").unwrap_or_else(|| "/data".to_owned());
     [
-        configuration_file(variable).with_file_name(protection::JAAS_FILE),
-        Path::new(&data).join(protection::JAAS_FILE),
+        configuration_file(variable).with_file_name(security_settings::JAAS_FILE),
+        Path::new(&data).join(security_settings::JAAS_FILE),
     ]
 }
 
 /// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
 /// file in the data directory is written again at each start.
-fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Result<(), Failure> {
+fn write_jaas_file(
+    zoo_cfg: &Path,
+    variable: Variable<'_>,
+    is_given_away: bool,
+) -> Result<(), Failure> {
     let [usual, spare] = jaas_files(variable);
     let set = settings(zoo_cfg, variable)?;
     if usual.exists() || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
@@ -150,8 +155,9 @@ fn add_logins(zoo_cfg: &Path, variable: Variable<'_>, is_given_away: bool) -> Re
         return Ok(());
     }
     // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
-    let Some(jaas) =
-        protection::jaas(&|name| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH"))?
+    let Some(jaas) = security_settings::jaas(&|name| {
+        variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH")
+    })?
     else {
         return Ok(());
     };
@@ -184,20 +190,24 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
             [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")]
         {
             fs::create_dir_all(directory).map_err(|error| Failure::of_file(directory, &error))?;
-            give_away(directory).map_err(|error| Failure::of_file(directory, &error))?;
+            chown_recursive(directory).map_err(|error| Failure::of_file(directory, &error))?;
         }
         command.uid(USER).gid(USER);
     }
     let file = configuration_file(variable);
     if !file.exists() {
-        if let Some(jaas) = protection::jaas(variable)? {
-            write_once(&file.with_file_name(protection::JAAS_FILE), &jaas, is_server && is_root)?;
+        if let Some(jaas) = security_settings::jaas(variable)? {
+            write_once(
+                &file.with_file_name(security_settings::JAAS_FILE),
+                &jaas,
+                is_server && is_root,
+            )?;
         }
         let further =
             std::env::vars().filter_map(|(name, value)| variables::any_option(&name, &value));
         write_once(&file, &variables::configuration(variable, further), is_server && is_root)?;
-    } else if starts && protection::asks_for_logins(variable) {
-        add_logins(&file, variable, is_root)?;
+    } else if starts && security_settings::requires_client_sasl(variable) {
+        write_jaas_file(&file, variable, is_root)?;
     }
     let id_file = data.join("myid");
     if !id_file.exists() {
@@ -211,7 +221,7 @@ fn enter(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
         copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
     }
     for (name, _) in
-        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unread))
+        std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unsupported))
     {
         eprintln!(
             "Ignoring unsupported variable {}: set zoo.cfg options in ZOO_CFG_EXTRA, and the \
@@ -246,7 +256,7 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
         fs::create_dir_all(directory).map_err(failed)?;
     }
     // Only the owner may read a file with passwords.
-    let mode = if text.contains("password") || file.ends_with(protection::JAAS_FILE) {
+    let mode = if text.contains("password") || file.ends_with(security_settings::JAAS_FILE) {
         0o600
     } else {
         0o666
@@ -265,12 +275,12 @@ fn write_once(file: &Path, text: &str, is_given_away: bool) -> Result<(), Failur
 }
 
 /// Recursively changes the owner to the server's user. Symlinks are not followed.
-fn give_away(directory: &Path) -> io::Result<()> {
+fn chown_recursive(directory: &Path) -> io::Result<()> {
     chown(directory, Some(USER), Some(USER))?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            give_away(&entry.path())?;
+            chown_recursive(&entry.path())?;
         } else if !entry.file_type()?.is_symlink() {
             chown(entry.path(), Some(USER), Some(USER))?;
         }
@@ -315,7 +325,7 @@ fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
     let mut arguments = log_options(&variable);
     arguments.extend(server_auth_options(&variable));
-    arguments.extend(protection::super_digest_option(zoo_cfg, &variable)?);
+    arguments.extend(security_settings::super_digest_option(zoo_cfg, &variable)?);
     arguments.push(zoo_cfg.display().to_string());
     Ok(oxkeeper_server::main_with(arguments, variable))
 }
@@ -359,12 +369,12 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 
 /// Enables TLS for four-letter commands. Settings missing from `CLIENT_JVMFLAGS` are taken from the
 /// server, since one CA usually signs both server and client certificates.
-fn ask_with_own_certificates(outline: &Outline) -> Result<(), Failure> {
+fn use_server_certificate(outline: &Outline) -> Result<(), Failure> {
     let mut own = Properties::default();
     client_tls::stores(outline).iter().for_each(|definition| own.define(definition));
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
-    security::set_for_words(all)
+    security::set_without_sasl(all)
 }
 
 fn status(file: &Path) -> Result<u8, Failure> {
@@ -375,10 +385,11 @@ fn status(file: &Path) -> Result<u8, Failure> {
         return Ok(1);
     };
     if is_secure {
-        ask_with_own_certificates(&outline)?;
+        use_server_certificate(&outline)?;
     }
-    let answer = words::ask(&host, port, "srvr", Duration::from_millis(words::TIMEOUT_MS))
-        .unwrap_or_default();
+    let answer =
+        four_letter::ask(&host, port, "srvr", Duration::from_millis(four_letter::TIMEOUT_MS))
+            .unwrap_or_default();
     match oxkeeper_cli::srvr::Srvr(&answer).mode() {
         Some(mode) => {
             say!("Mode: {mode}");
@@ -400,9 +411,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let conf = directory.path().display().to_string();
         fs::write(directory.path().join("zoo.cfg"), "").unwrap();
-        fs::write(directory.path().join(protection::JAAS_FILE), "Server {};Client {};").unwrap();
+        fs::write(directory.path().join(security_settings::JAAS_FILE), "Server {};Client {};")
+            .unwrap();
         let in_image = |name: &str| name.ends_with("_DIR").then(|| conf.clone());
-        let option = format!("{JAAS_OPTION}{conf}/{}", protection::JAAS_FILE);
+        let option = format!("{JAAS_OPTION}{conf}/{}", security_settings::JAAS_FILE);
         for (line, variable, is_added) in [
             ("cli ls /".to_owned(), &in_image as Variable<'_>, true),
             (format!("preflight {conf}/zoo.cfg"), &in_image, true),

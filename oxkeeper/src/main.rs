@@ -17,17 +17,18 @@ macro_rules! say {
     }};
 }
 
+mod bench;
 mod calendar;
 mod certs;
 mod commands;
 mod container;
 mod download;
 mod dry_run;
+mod four_letter;
 mod harness;
 mod history;
 mod http;
 mod java;
-mod load;
 mod locate;
 mod manual;
 mod members;
@@ -37,7 +38,6 @@ mod security;
 mod status;
 mod wait_voters;
 mod when;
-mod words;
 
 use oxkeeper_config::jvm;
 use oxkeeper_datadir::Failure;
@@ -83,9 +83,9 @@ fn main() -> ExitCode {
     if let Some(code) = java::run(&arguments) {
         return code;
     }
-    if let Some(meant) = commands::meant(&arguments) {
+    if let Some(suggestion) = commands::suggestion(&arguments) {
         eprintln!(
-            "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {meant}`?",
+            "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {suggestion}`?",
             arguments[0]
         );
         return ExitCode::from(2);

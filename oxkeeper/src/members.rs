@@ -1,21 +1,21 @@
 //! The ensemble checks of `oxkeeper preflight`: whether it is safe to start or replace one server.
-//! They cover versions, roles, follower sync, quorum and configuration differences. [`survey`]
+//! They cover versions, roles, follower sync, quorum and configuration differences. [`probe`]
 //! queries the running servers.
 
 mod comparison;
-pub mod survey;
+pub mod probe;
 
+use crate::four_letter;
 use crate::preflight::Report;
 use crate::preflight::release::Release;
-use crate::words;
 use comparison::Difference;
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, Member, Sid};
+use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
-use survey::{Seen, Silence};
 
 /// Metrics in `mntr` that show the use of a feature, and the option that enables it.
 const TRACES: &[(&str, &str)] = &[
@@ -24,7 +24,7 @@ const TRACES: &[(&str, &str)] = &[
     ("zk_observer_masters_connections", "observerMasterPort"),
 ];
 
-type Answers = BTreeMap<Sid, Result<Seen, Silence>>;
+type Answers = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 
 /// Queries all servers in parallel, and reports why starting or stopping this one would be unsafe.
 /// Returns the releases of those that run ZooKeeper.
@@ -38,7 +38,7 @@ pub fn check(
     let port = |sid: Sid| client_port(&ensemble.config, sid, own_port);
     let answers: Answers = std::thread::scope(|scope| {
         let asked: Vec<_> = (ensemble.config.members.iter())
-            .map(|(sid, member)| (*sid, scope.spawn(move || survey::ask(member, port(*sid)))))
+            .map(|(sid, member)| (*sid, scope.spawn(move || probe::ask(member, port(*sid)))))
             .collect();
         asked
             .into_iter()
@@ -59,11 +59,11 @@ pub fn check(
                 "{name} at {} is running but not serving: it is not part of a quorum",
                 seen.address
             )),
-            Ok(seen) if seen.mode == "standalone" => judge_standalone(report, &name, seen, is_own),
+            Ok(seen) if seen.mode == "standalone" => check_standalone(report, &name, seen, is_own),
             Ok(seen) => {
-                judge_version(report, &name, seen);
-                judge_members(report, &name, (*sid, seen), ensemble, is_running);
-                judge_options(report, &name, seen, config, ensemble);
+                check_version(report, &name, seen);
+                check_membership(report, &name, (*sid, seen), ensemble, is_running);
+                check_options(report, &name, seen, config, ensemble);
             }
             Err(_) if is_own && !is_running => report.good(&format!("{name} is not running")),
             Err(silence) => report.odd(&format!("{name}: {}", silence.reason)),
@@ -86,7 +86,7 @@ pub fn check(
         let unknown: Vec<Sid> =
             answers.keys().copied().filter(|sid| port(*sid).is_none()).collect();
         if unknown.is_empty() {
-            judge_stop(report, &answers, &leaders, ensemble);
+            check_safe_to_stop(report, &answers, &leaders, ensemble);
         } else {
             let remedy = remedy_for_ports(&names(&unknown), Security::of_process().has_tls());
             report.odd(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
@@ -102,8 +102,8 @@ pub fn standalone_release(config: &ServerConfig) -> Option<Release> {
     }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let srvr = words::ask(&host, config.clients.client_port, "srvr", survey::TIMEOUT).ok()?;
-    Release::of_zookeeper(survey::version(&srvr))
+    let srvr = four_letter::ask(&host, config.clients.client_port, "srvr", probe::TIMEOUT).ok()?;
+    Release::of_zookeeper(probe::version(&srvr))
 }
 
 /// Says how to learn of members whose client ports are not known.
@@ -138,7 +138,7 @@ fn client_port(members: &Config, sid: Sid, own: Option<(Sid, u16)>) -> Option<u1
     (sid == me || !shares_machine).then_some(port)
 }
 
-fn judge_standalone(report: &mut Report, name: &str, seen: &Seen, is_own: bool) {
+fn check_standalone(report: &mut Report, name: &str, seen: &ServerInfo, is_own: bool) {
     let text = format!("{name} at {} runs standalone, outside the ensemble", seen.address);
     if is_own {
         // Restarting it with this configuration is the remedy.
@@ -148,7 +148,7 @@ fn judge_standalone(report: &mut Report, name: &str, seen: &Seen, is_own: bool) 
     }
 }
 
-fn judge_version(report: &mut Report, name: &str, seen: &Seen) {
+fn check_version(report: &mut Report, name: &str, seen: &ServerInfo) {
     let Some(release) = Release::of_zookeeper(&seen.version) else { return };
     if release.is_too_old() {
         report.bad(
@@ -161,14 +161,14 @@ fn judge_version(report: &mut Report, name: &str, seen: &Seen) {
 }
 
 /// Compares the members that another one has with those in this configuration.
-fn judge_members(
+fn check_membership(
     report: &mut Report,
     name: &str,
-    (sid, seen): (Sid, &Seen),
+    (sid, seen): (Sid, &ServerInfo),
     ensemble: &EnsembleConfig,
     is_running: bool,
 ) {
-    let Seen { address, version, mode, zxid, .. } = seen;
+    let ServerInfo { address, version, mode, zxid, .. } = seen;
     let summary = format!("{name} at {address}: {version}, {mode}, zxid {zxid}");
     let ours = &ensemble.config;
     let (differences, agreement) = match &seen.config {
@@ -207,10 +207,10 @@ fn judge_members(
     }
 }
 
-fn judge_options(
+fn check_options(
     report: &mut Report,
     name: &str,
-    seen: &Seen,
+    seen: &ServerInfo,
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) {
@@ -239,7 +239,7 @@ fn judge_options(
             .get(*figure)
             .is_some_and(|value| value.parse::<f64>().is_ok_and(|value| value > 0.0));
         if in_use
-            && table::find(option).is_some_and(|row| matches!(row.status, Status::KnownNotYet(_)))
+            && table::find(option).is_some_and(|row| matches!(row.status, Status::Unsupported(_)))
         {
             report.bad(
                 EXIT_UNEXPECTED_ERROR,
@@ -259,7 +259,12 @@ fn mode_of(answers: &Answers, sid: Sid) -> &str {
 }
 
 /// Judges whether the ensemble can do without this running voter.
-fn judge_stop(report: &mut Report, answers: &Answers, leaders: &[Sid], ensemble: &EnsembleConfig) {
+fn check_safe_to_stop(
+    report: &mut Report,
+    answers: &Answers,
+    leaders: &[Sid],
+    ensemble: &EnsembleConfig,
+) {
     let quorum = ensemble.config.quorum();
     let serves = |sid: Sid| matches!(mode_of(answers, sid), "leader" | "follower");
     let others = quorum.voters().iter().filter(|sid| **sid != ensemble.my_id);
@@ -310,7 +315,7 @@ fn judge_stop(report: &mut Report, answers: &Answers, leaders: &[Sid], ensemble:
 
 #[cfg(test)]
 mod tests {
-    use super::survey::membership;
+    use super::probe::membership;
     use super::*;
 
     #[test]

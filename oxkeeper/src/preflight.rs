@@ -1,14 +1,14 @@
 //! `oxkeeper preflight zoo.cfg`: checks, without changing anything, whether a server would start
 //! with this configuration and data. [`super::members`] checks the rest of the ensemble.
 
+mod clickhouse;
 mod java_only;
-mod keeper;
 pub mod release;
 pub mod settings;
 
 use crate::commands::directories_of;
 use crate::{members, security};
-use oxkeeper_config::args::{FILE_OF_PACKAGES, FILES_OF_SCRIPTS, Request};
+use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
 use oxkeeper_monitor::health::{MEMBER_FILES_REMEDY, member_files_text};
@@ -48,7 +48,7 @@ impl Report {
         for finding in findings {
             match finding {
                 Finding::Good(what) => self.good(&what),
-                Finding::Odd(what) => self.odd(&what),
+                Finding::Warning(what) => self.odd(&what),
                 Finding::Bad(failure) => self.bad(code_of(failure.exit_code), &failure.message),
             }
         }
@@ -121,11 +121,11 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
             None
         }
     };
-    for notice in request.lost_definitions(FILES_OF_SCRIPTS) {
+    for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
         report.bad(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
     // The file exists if a package's service reads it.
-    for notice in request.lost_definitions(&[FILE_OF_PACKAGES]) {
+    for notice in request.unapplied_definitions(&[PACKAGE_ENV_FILE]) {
         report.odd(&notice.message);
     }
     for name in ["logback.xml", "log4j.properties"] {
@@ -173,7 +173,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         check_security(&mut report, &loaded.config);
         report.add(start::check_ports(&loaded.config));
         report.add(start::check_own_address(&loaded.config));
-        report.add(start::check_room(&loaded.config));
+        report.add(start::check_disk_space(&loaded.config));
         if let Some(id) = loaded.config.former_member() {
             report.odd(&format!("{}: {MEMBER_FILES_REMEDY}", member_files_text(id)));
         }
@@ -186,7 +186,7 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
         check_first_snapshot(&mut report, places, trusts_logs);
         check_files(&mut report, places)?;
-        if let Some(warning) = keeper::warning(places) {
+        if let Some(warning) = clickhouse::warning(places) {
             report.odd(&warning);
         }
     }
@@ -198,14 +198,16 @@ pub fn run(file: &Path, definitions: &[String], asks_members: bool) -> Result<u8
 
 /// Asks the ensemble, or the standalone server that this one replaces.
 fn check_running_servers(report: &mut Report, config: &ServerConfig) {
-    let releases = match config.ensemble.as_ref().map(|it| security::as_reached(config, it)) {
-        Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
-        Some(Err(why)) => {
-            return report
-                .odd(&format!("cannot query the servers, which accept only TLS clients: {why}"));
-        }
-        None => members::standalone_release(config).into_iter().collect(),
-    };
+    let releases =
+        match config.ensemble.as_ref().map(|it| security::with_reachable_ports(config, it)) {
+            Some(Ok((config, ensemble))) => members::check(report, &config, &ensemble),
+            Some(Err(why)) => {
+                return report.odd(&format!(
+                    "cannot query the servers, which accept only TLS clients: {why}"
+                ));
+            }
+            None => members::standalone_release(config).into_iter().collect(),
+        };
     if let Some(oldest) = releases.iter().min() {
         settings::check(report, config, oldest);
     }

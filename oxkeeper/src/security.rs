@@ -5,7 +5,7 @@
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use std::path::Path;
 
 /// The options needed for a secure client port, for error messages.
@@ -47,7 +47,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
     if matches!(subcommand, "preflight" | "bench") {
         set(&properties)?
     } else {
-        set_for_words(properties)?
+        set_without_sasl(properties)?
     }
     Ok(rest)
 }
@@ -57,7 +57,7 @@ pub fn take(subcommand: &str, arguments: &[String]) -> Result<Vec<String>, Failu
 ///
 /// # Errors
 /// As [`take`].
-pub fn set_for_words(mut properties: Properties) -> Result<(), Failure> {
+pub fn set_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     properties.define("zookeeper.sasl.client=false");
     set(&properties)
 }
@@ -90,7 +90,7 @@ pub fn for_https<'a>(
 /// The file is unreadable or has anything else. ZooKeeper rejects spaces in the header.
 pub fn read_credentials(file: &Path) -> Result<String, Failure> {
     let bytes = std::fs::read(file).map_err(|error| Failure::of_file(file, &error))?;
-    let text = saved::decode(&bytes);
+    let text = encoding::decode(&bytes);
     let text = text.trim();
     let has_both =
         text.split_once(':').is_some_and(|(user, password)| ![user, password].contains(&""));
@@ -124,7 +124,7 @@ fn set(properties: &Properties) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The member's key store or trust store is unusable.
-pub fn as_reached(
+pub fn with_reachable_ports(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> Result<(ServerConfig, EnsembleConfig), String> {

@@ -9,20 +9,21 @@ use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_monitor::health::certificates::{Credentials, judge};
 use oxkeeper_tls::Cause;
 pub use oxkeeper_tls::{
-    Certificate, ClientAuth, Context, Family, FirstBytes, Misfit, Options, Phase, PortMode, Reload,
-    Session, SessionError, Side, first_bytes,
+    Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
+    PortMode, Reload, Session, SessionError, Side, first_bytes,
 };
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
 /// Polling interval for the files. ZooKeeper's client port reads them for each connection.
-const RELOAD_PAUSE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The contexts whose files are polled.
-static FOLLOWED: Mutex<Followed> = Mutex::new(Followed { contexts: Vec::new(), has_thread: false });
+static WATCHED: Mutex<WatchedContexts> =
+    Mutex::new(WatchedContexts { contexts: Vec::new(), has_thread: false });
 
-struct Followed {
+struct WatchedContexts {
     contexts: Vec<Weak<Context>>,
     has_thread: bool,
 }
@@ -76,8 +77,8 @@ pub fn credentials(context: &Context) -> Credentials {
     Credentials { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
 }
 
-fn lock() -> MutexGuard<'static, Followed> {
-    unpoisoned(FOLLOWED.lock())
+fn lock() -> MutexGuard<'static, WatchedContexts> {
+    unpoisoned(WATCHED.lock())
 }
 
 fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
@@ -87,7 +88,7 @@ fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
 /// Polls the files until the process exits. The thread holds nothing that a shutdown must wait for.
 fn follow() {
     loop {
-        thread::sleep(RELOAD_PAUSE);
+        thread::sleep(POLL_INTERVAL);
         in_use().iter().for_each(|context| reload(context));
     }
 }

@@ -6,14 +6,14 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_server::peers::election_links::ElectionLinks;
-use oxkeeper_zab::{HostPort, Opening, Sid};
+use oxkeeper_zab::{HostPort, InitialMessage, Sid};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Long enough for whatever is expected to come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file of server lines, as a member reads it.
 fn ensemble(my_id: i64, lines: &str) -> EnsembleConfig {
@@ -95,7 +95,7 @@ impl Node {
 fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
     let begin = Instant::now();
     while !holds(nodes) {
-        assert!(begin.elapsed() < PATIENCE, "it did not happen");
+        assert!(begin.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }
@@ -153,8 +153,11 @@ impl Fake {
 }
 
 fn opening(sid: i64, port: u16) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }] }
-        .encode(false)
+    InitialMessage {
+        sid: Sid(sid),
+        addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port }],
+    }
+    .encode(false)
 }
 
 fn framed(message: &str) -> Vec<u8> {
@@ -284,7 +287,7 @@ fn who_comes_and_goes_is_told() {
     let mut expect = |node: &mut Node, expected: &[(i64, bool)]| {
         let begin = Instant::now();
         while changes.len() < expected.len() {
-            assert!(begin.elapsed() < PATIENCE, "{changes:?}");
+            assert!(begin.elapsed() < TIMEOUT, "{changes:?}");
             node.turn();
             changes.extend(
                 node.links.take_changes().into_iter().map(|change| (change.peer.0, change.is_up)),
@@ -340,8 +343,10 @@ fn peers_of_old_and_those_without_a_number_are_served() {
     // Several addresses, whatever our own configuration says.
     let several =
         [HostPort { host: "a".to_owned(), port: 1 }, HostPort { host: "b".to_owned(), port: 2 }];
-    let mut fake =
-        Fake::call(&node, &Opening { sid: Sid(3), addresses: several.to_vec() }.encode(true));
+    let mut fake = Fake::call(
+        &node,
+        &InitialMessage { sid: Sid(3), addresses: several.to_vec() }.encode(true),
+    );
     fake.0.write_all(&framed("several")).unwrap();
     until(&mut [&mut node], |nodes| nodes[0].has(3, "several"));
     // Each gets a number below zero and is called back.
@@ -492,7 +497,7 @@ fn names_are_looked_up_and_all_addresses_tried() {
     });
     node.send(1, "hello");
     let mut called = Fake::accept(&mut node, &listener);
-    let opening = Opening {
+    let opening = InitialMessage {
         sid: Sid(2),
         addresses: vec![HostPort { host: "localhost".to_owned(), port: own }],
     }
@@ -536,7 +541,7 @@ fn hundreds_that_call_at_once_are_all_answered() {
         .collect();
     let begin = Instant::now();
     while !callers.is_empty() {
-        assert!(begin.elapsed() < PATIENCE, "{} were not heard", callers.len());
+        assert!(begin.elapsed() < TIMEOUT, "{} were not heard", callers.len());
         node.turn();
         for (sid, _) in std::mem::take(&mut node.received) {
             node.send(sid.0, "answer");

@@ -8,7 +8,7 @@ use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_server::peers::election_links::ElectionLinks;
 use oxkeeper_server::peers::security::LinkSecurity;
-use oxkeeper_zab::{HostPort, Opening, Sid};
+use oxkeeper_zab::{HostPort, InitialMessage, Sid};
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores/");
 /// Long enough for whatever is expected to come.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: [u8; 8] = [0x5f, 0x24, 0x35, 0x01, 0x35, 0x01, 0xed, 0xcc];
 /// Options for logins in order, each of which needs the ones before.
 const LOGIN: &str = "quorum.auth.enableSasl=true\nquorum.auth.learnerRequireSasl=true\nquorum.\
@@ -131,7 +131,7 @@ impl Node {
 fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
     let begun = Instant::now();
     while !holds(nodes) {
-        assert!(begun.elapsed() < PATIENCE, "it did not happen");
+        assert!(begun.elapsed() < TIMEOUT, "it did not happen");
         nodes.iter_mut().for_each(|node| node.turn());
     }
 }
@@ -199,8 +199,11 @@ fn members_with_options_of_neighbouring_steps_hear_each_other() {
 }
 
 fn opening(sid: i64) -> Vec<u8> {
-    Opening { sid: Sid(sid), addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }] }
-        .encode(false)
+    InitialMessage {
+        sid: Sid(sid),
+        addresses: vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }],
+    }
+    .encode(false)
 }
 
 fn packet(status: i32, token: &[u8]) -> Vec<u8> {

@@ -15,7 +15,7 @@ use oxkeeper_compat_tests::subject::{
     workspace,
 };
 use oxkeeper_compat_tests::wire::{Reader, Request, Writer, op, request};
-use oxkeeper_sasl::{DigestInitiator, Initiative, Initiator, Service};
+use oxkeeper_sasl::{DigestInitiator, Initiator, InitiatorStep, Service};
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, Wait};
 
 /// A file among the key stores of the crate `keystore`.
@@ -150,7 +150,7 @@ pub fn token(bytes: Option<&[u8]>) -> Request {
 pub fn log_in(connection: &mut Connection, user: &str, password: &str) {
     let mut client = DigestInitiator::new(Service::Clients, user, password, None, [7; 30]);
     let mut received = Vec::new();
-    while let Initiative::Send(answer) =
+    while let InitiatorStep::Send(answer) =
         client.step(&received).expect("the server knows the password")
     {
         connection.send(&token(Some(&answer)).frame(1));
@@ -181,7 +181,7 @@ pub fn output(command: &mut Command) -> String {
     let errors = file.try_clone().expect("a second handle");
     let mut child = ChildGuard::spawn(command.stdin(Stdio::null()).stdout(file).stderr(errors));
     assert!(
-        Wait::USUAL.holds(|| !child.is_running()),
+        Wait::DEFAULT.holds(|| !child.is_running()),
         "{command:?} does not end:\n{}",
         fs::read_to_string(&path).unwrap_or_default()
     );
@@ -242,9 +242,9 @@ impl Drop for Tunnel {
 }
 
 /// Sends bytes, and reads until the server closes the connection or the time is over.
-pub fn answer_to(address: SocketAddr, bytes: &[u8], patience: Duration) -> Vec<u8> {
+pub fn answer_to(address: SocketAddr, bytes: &[u8], timeout: Duration) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("the port is open");
-    stream.set_read_timeout(Some(patience)).expect("a time limit");
+    stream.set_read_timeout(Some(timeout)).expect("a time limit");
     // The server may have closed the connection already.
     let _ = stream.write_all(bytes);
     let mut answer = Vec::new();

@@ -1,7 +1,7 @@
 //! Auth packets, the superuser and the options of the schemes.
 
 use oxkeeper_auth::{
-    AuthOutcome, Ensemble, Identity, MOST_IDENTITIES, NameCheck, NameObserver, Permissions,
+    AuthOutcome, Ensemble, Identity, MAX_IDENTITIES, NameCheck, NameObserver, Permissions,
     ProvenScheme, SchemeOptions, Schemes, user_name,
 };
 use oxkeeper_proto::acl::{self, AclEntry, AclList};
@@ -122,7 +122,7 @@ fn the_superuser_has_all_permissions() {
 }
 
 #[test]
-fn each_permission_must_be_granted() {
+fn any_requested_permission_suffices() {
     // In CVE-2025-58457, one of several requested permissions was enough.
     let schemes = with(|_| ());
     for granted in [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
@@ -197,7 +197,7 @@ fn identities_have_the_order_of_a_java_server() {
 #[test]
 fn the_identities_of_a_connection_are_limited() {
     let schemes = with(|_| ());
-    for (user_bytes, accepted) in [(5, MOST_IDENTITIES - 1), (60_000, 17), (70_000, 0)] {
+    for (user_bytes, accepted) in [(5, MAX_IDENTITIES - 1), (60_000, 17), (70_000, 0)] {
         let mut ids = vec![Identity::ip(peer())];
         let mut add = |number: usize| {
             let login = format!("{number:05}{}:p", "u".repeat(user_bytes - 5));

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use log::Level;
 use oxkeeper_java_text::properties::is_utf16;
 
+use super::security_requests::{self, SecurityRequest};
 use super::table::{self, Status};
-use super::wishes::{self, Wish};
 use super::{ConfigError, EXIT_INVALID_INVOCATION, Notice};
 use super::{jvm, rows};
 
@@ -21,9 +21,9 @@ Without arguments, runs a standalone server on port 2181 with its data in ./data
 -D flags are also read from SERVER_JVMFLAGS and JVMFLAGS; the command line takes precedence.";
 
 /// Files beside zoo.cfg that all scripts read.
-pub const FILES_OF_SCRIPTS: &[&str] = &["zookeeper-env.sh", "java.env"];
+pub const SCRIPT_ENV_FILES: &[&str] = &["zookeeper-env.sh", "java.env"];
 /// The file that the scripts and the service of Debian's packages read.
-pub const FILE_OF_PACKAGES: &str = "environment";
+pub const PACKAGE_ENV_FILE: &str = "environment";
 
 /// The origin of definitions that are arguments.
 const COMMAND_LINE: &str = "command line";
@@ -57,7 +57,7 @@ pub struct Request {
     /// Notices about the command line itself.
     pub notices: Vec<Notice>,
     /// Security settings found in other environment variables.
-    pub wishes: Vec<Wish>,
+    pub security_requests: Vec<SecurityRequest>,
     /// The content of the zoo.cfg in `source`, if a reload has read it already.
     pub content: Option<Vec<u8>>,
 }
@@ -65,7 +65,10 @@ pub struct Request {
 impl Request {
     /// Reads the definitions in the environment, without a source.
     fn of_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut request = Self { wishes: wishes::of_environment(&variable), ..Self::default() };
+        let mut request = Self {
+            security_requests: security_requests::of_environment(&variable),
+            ..Self::default()
+        };
         // Every JVM reads these, so they may also hold properties for other programs.
         for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", OVERRIDING_VARIABLE] {
             let words = split_words(&variable(name).unwrap_or_default());
@@ -130,12 +133,12 @@ impl Request {
 
     /// Returns the security settings in the scripts' environment files that were not passed to the
     /// server.
-    pub(super) fn lost_wishes(&self) -> Vec<Wish> {
+    pub(super) fn unapplied_security_requests(&self) -> Vec<SecurityRequest> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
-        for file in FILES_OF_SCRIPTS
+        for file in SCRIPT_ENV_FILES
             .iter()
-            .chain([&FILE_OF_PACKAGES])
+            .chain([&PACKAGE_ENV_FILE])
             .map(|name| zoo_cfg.with_file_name(name))
         {
             let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
@@ -146,9 +149,9 @@ impl Request {
                 let value = text
                     .rsplit_once(&format!("-D{key}="))
                     .and_then(|(_, rest)| rest.split_whitespace().next());
-                found.extend(
-                    value.and_then(|value| Wish::of(key, value, &file.display().to_string())),
-                );
+                found.extend(value.and_then(|value| {
+                    SecurityRequest::of(key, value, &file.display().to_string())
+                }));
             }
         }
         found
@@ -158,7 +161,7 @@ impl Request {
     /// request lacks. The scripts read them; a server that is started without the scripts would run
     /// without, for instance, its larger jute.maxbuffer.
     #[must_use]
-    pub fn lost_definitions(&self, files: &[&str]) -> Vec<Notice> {
+    pub fn unapplied_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
         let lost = |name: &&str| {
@@ -203,7 +206,7 @@ impl Request {
                      with a normal space"
                 }
                 // The script has read the file, so the definition was conditional or unused.
-                () if *name != FILE_OF_PACKAGES && self.definition(SCRIPT_PROPERTY).is_some() => {
+                () if *name != PACKAGE_ENV_FILE && self.definition(SCRIPT_PROPERTY).is_some() => {
                     return None;
                 }
                 () => {
@@ -252,7 +255,7 @@ pub enum Source {
     /// A zoo.cfg.
     File(PathBuf),
     /// `<port> <dataDir> [tickTime] [maxClientCnxns]`, as text.
-    Words(Vec<String>),
+    Positional(Vec<String>),
 }
 
 /// One `-Dkey=value`.
@@ -319,7 +322,7 @@ pub fn parse(
     request.source = match words.len() {
         0 => Source::Defaults,
         1 => Source::File(words.remove(0).into()),
-        2..=4 => Source::Words(words),
+        2..=4 => Source::Positional(words),
         count => return Err(usage(&format!("too many arguments ({count})"))),
     };
     Ok(Invocation::Serve(request))
@@ -486,9 +489,9 @@ mod tests {
         let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
         fs::write(directory.path().join("java.env"), script).unwrap();
         let mut request = Request::of_file(&directory.path().join("zoo.cfg"), |_| None);
-        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS).len(), 1);
+        assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES).len(), 1);
         request.define("-Dzookeeper.log.file=zookeeper.log");
-        assert_eq!(request.lost_definitions(FILES_OF_SCRIPTS), []);
+        assert_eq!(request.unapplied_definitions(SCRIPT_ENV_FILES), []);
     }
 
     #[test]
@@ -508,7 +511,8 @@ mod tests {
 
     #[test]
     fn takes_the_forms_of_the_command_line() {
-        let words = |words: &[&str]| Source::Words(words.iter().map(|&word| word.into()).collect());
+        let words =
+            |words: &[&str]| Source::Positional(words.iter().map(|&word| word.into()).collect());
         for (arguments, source) in [
             (&[][..], Source::Defaults),
             (&["server"], Source::Defaults),
@@ -606,7 +610,7 @@ mod tests {
             let request = Request::of_file(&directory.join("zoo.cfg"), |name| {
                 (name == "JVMFLAGS").then(|| flags.to_owned())
             });
-            request.lost_definitions(&["java.env"])
+            request.unapplied_definitions(&["java.env"])
         };
         let (all, one) = (lost(""), lost("-Djute.maxbuffer=8388608"));
         let none =
@@ -629,7 +633,10 @@ mod tests {
             "{one}"
         );
         assert!(!all.contains("hunter2"), "{all}");
-        assert_eq!((none, Request::default().lost_definitions(FILES_OF_SCRIPTS)), (vec![], vec![]));
+        assert_eq!(
+            (none, Request::default().unapplied_definitions(SCRIPT_ENV_FILES)),
+            (vec![], vec![])
+        );
     }
 
     #[test]
@@ -645,7 +652,7 @@ mod tests {
         .map(|bytes: Vec<u8>| {
             fs::write(directory.join("environment"), bytes).unwrap();
             request
-                .lost_definitions(&[FILE_OF_PACKAGES])
+                .unapplied_definitions(&[PACKAGE_ENV_FILE])
                 .pop()
                 .map(|notice| notice.message)
                 .unwrap_or_default()

@@ -6,7 +6,7 @@ use super::{EnsembleConfig, Secret, ServerConfig, SnapshotCompression, ZooKeeper
 use oxkeeper_auth::SchemeOptions;
 use oxkeeper_kernel::resources;
 use oxkeeper_proto::Zxid;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_replica::core::{CoreOptions, LocalSessions};
 use oxkeeper_replica::flow::Budget;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// The server's number in the session ids of a standalone server.
 const STANDALONE_SID: u8 = 1;
 /// Java's shortest time without a leader before a member serves reads only.
-const LEAST_READ_ONLY_MS: u64 = 2000;
+const MIN_READ_ONLY_MS: u64 = 2000;
 
 impl ServerConfig {
     pub fn tree_options(&self) -> TreeOptions {
@@ -117,7 +117,7 @@ impl ServerConfig {
                 _ => LocalSessions::Off,
             },
             read_only_after_ms: (self.read_only_mode_enabled && self.ensemble.is_some())
-                .then(|| tick_ms.max(LEAST_READ_ONLY_MS)),
+                .then(|| tick_ms.max(MIN_READ_ONLY_MS)),
             reports: Arc::default(),
         }
     }
@@ -219,7 +219,7 @@ impl ServerConfig {
             min_notification_ms: options.election.min_notification_ms,
             max_notification_ms: options.election.max_notification_ms,
             finalize_wait_ms: options.election.finalize_wait_ms,
-            epoch_patience_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
+            epoch_timeout_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
             last_counter: u32::MAX - options.unused_counters,
             reconfig_enabled: self.reconfig_enabled,
             founder: ensemble.listed.as_ref().and_then(|listed| listed.voters().next()),

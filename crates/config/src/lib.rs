@@ -40,9 +40,9 @@ mod operator;
 pub mod rate_limits;
 mod rows;
 mod secrets;
+pub mod security_requests;
 pub mod table;
 pub mod value;
-pub mod wishes;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -365,11 +365,11 @@ pub struct SecurityOptions {
     /// client.portUnification: clientPort takes TLS, too.
     pub client_port_unification: bool,
     /// netty.server.outstandingHandshake.limit; `None`: our own.
-    pub most_handshakes: Option<u32>,
+    pub max_handshakes: Option<u32>,
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
     /// ssl.x509.clientCertId*; `None`: the subject of a certificate is its identity.
-    pub x509_alternative: Option<oxkeeper_keystore::AlternativeId>,
+    pub x509_alternative: Option<oxkeeper_keystore::SanIdentity>,
     /// authProvider.*.
     pub providers: AuthProviders,
     /// ensembleAuthName.
@@ -386,7 +386,7 @@ pub struct SecurityOptions {
     /// `oxkeeper_tls::Options` reads them.
     pub tls: EffectiveProperties,
     /// Security settings that are configured but not enforced.
-    pub dropped: Vec<wishes::Wish>,
+    pub dropped: Vec<security_requests::SecurityRequest>,
 }
 
 impl SecurityOptions {

@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 
 /// Bytes of a log to read at once, at first and at most. A larger record is read as a whole.
 const FIRST_WINDOW_BYTES: usize = 64 << 10;
-const LARGEST_WINDOW_BYTES: usize = 2 << 20;
+const MAX_WINDOW_BYTES: usize = 2 << 20;
 
 /// Time without a change after which a file counts as finished.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
@@ -223,7 +223,7 @@ impl Backup {
     /// Returns whether the source's snapshot directory or the last copied log is gone. A running
     /// server repairs that, so a failure of [`Backup::pass`] may be temporary.
     #[must_use]
-    pub fn is_source_damaged(&self) -> bool {
+    pub fn is_source_missing_files(&self) -> bool {
         let is_gone = |log: &Zxid| !self.source.logs().join(names::log_name(*log)).exists();
         !self.source.snapshots().exists() || self.logs.keys().next_back().is_some_and(is_gone)
     }
@@ -400,7 +400,7 @@ impl Backup {
         }
         shipped.finished =
             (is_followed && matches!(end, LogEnd::Clean | LogEnd::Torn { .. })).then_some(changed);
-        if let LogEnd::Damaged(reason) = end
+        if let LogEnd::Corrupt(reason) = end
             && is_followed
             && shipped.complaint.as_ref() != Some(&reason)
         {
@@ -597,11 +597,11 @@ impl Backup {
         let wanted = found
             .into_iter()
             .rev()
-            .filter(|(_, name)| self.may_be_whole(&directory.join(name), name));
+            .filter(|(_, name)| self.may_be_complete(&directory.join(name), name));
         Ok(wanted.take(retain.unwrap_or(usize::MAX)).collect())
     }
 
-    fn may_be_whole(&self, path: &Path, name: &str) -> bool {
+    fn may_be_complete(&self, path: &Path, name: &str) -> bool {
         let Some(state) = state_of(path) else { return false };
         // Java writes a snapshot under its final name, so that it may still be incomplete.
         self.snapshots.get(name) == Some(&state)
@@ -801,7 +801,7 @@ impl Tail<'_> {
                 let wanted = usize::try_from(length).unwrap_or(0) + RECORD_OVERHEAD_BYTES;
                 if wanted > self.window
                     && self.at + wanted as u64 <= self.file.size()?
-                    && (wanted <= LARGEST_WINDOW_BYTES || self.is_whole(head, wanted)?)
+                    && (wanted <= MAX_WINDOW_BYTES || self.is_whole(head, wanted)?)
                 {
                     self.window = wanted;
                     continue;
@@ -810,7 +810,7 @@ impl Tail<'_> {
             let length = scanned.good_end - FILE_HEADER.len();
             bytes.drain(..FILE_HEADER.len());
             if last.is_some() {
-                self.window = (self.window * 4).min(LARGEST_WINDOW_BYTES.max(self.window));
+                self.window = (self.window * 4).min(MAX_WINDOW_BYTES.max(self.window));
             }
             return Ok((bytes, Next { length, count, last, end: scanned.end }));
         }

@@ -25,10 +25,10 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The longest part of the log that is sent, unless the newest snapshot is longer. A learner
 /// buffers everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
-pub const LONGEST_LOG_BYTES: u64 = 16 << 20;
+pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The same for a learner whose clients a snapshot would disconnect ([`SyncJob::wants_diff`]). It
 /// covers a pause of some seconds at the speed of a disk.
-const LONGEST_WANTED_LOG_BYTES: u64 = 256 << 20;
+const MAX_WANTED_LOG_BYTES: u64 = 256 << 20;
 /// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
 /// from the last indexed record.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -66,7 +66,7 @@ pub type TakeSnapshot<'a> = &'a mut dyn FnMut(Zxid) -> io::Result<SnapshotStream
 
 /// The limits and resources of a catch-up.
 #[derive(Default)]
-pub struct Means<'a> {
+pub struct SyncResources<'a> {
     /// The longest part of the log that is sent, as a share of the newest snapshot; negative for
     /// none.
     pub log_share: Option<f64>,
@@ -91,7 +91,7 @@ pub struct Served {
 }
 
 /// Gathers packets for the learner, and sends them in pieces.
-struct Outflow<'a> {
+struct SyncWriter<'a> {
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
     last: Zxid,
@@ -99,7 +99,7 @@ struct Outflow<'a> {
     version: Option<ZooKeeperVersion>,
 }
 
-impl Outflow<'_> {
+impl SyncWriter<'_> {
     fn packet(
         &mut self,
         kind: PacketKind,
@@ -153,11 +153,11 @@ impl Outflow<'_> {
 pub fn synchronise_within(
     store: &Mutex<Store>,
     job: &SyncJob,
-    means: Means<'_>,
+    means: SyncResources<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<Served, SyncError> {
     let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
-    let mut out = Outflow { piece, send, last: Zxid::ZERO, version };
+    let mut out = SyncWriter { piece, send, last: Zxid::ZERO, version };
     let from_log = if job.must_snap { Ok(None) } else { plan_by_log(store, job, means.log_share) };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
@@ -215,9 +215,9 @@ fn plan_by_log(
     let most = match log_share {
         Some(share) if share < 0.0 => return Ok(None),
         Some(share) => (snapshot_bytes as f64 * share) as u64,
-        None => LONGEST_LOG_BYTES.max(snapshot_bytes),
+        None => MAX_LOG_BYTES.max(snapshot_bytes),
     };
-    let most = if job.wants_diff { most.max(LONGEST_WANTED_LOG_BYTES) } else { most };
+    let most = if job.wants_diff { most.max(MAX_WANTED_LOG_BYTES) } else { most };
     // An estimate first, so that no gigabytes are read only to be counted.
     let about = lock(store).log_bytes_from(job.peer_last)?;
     if about > most.saturating_add(SPARE_BYTES) {
@@ -266,7 +266,7 @@ fn plan_by_log(
     let cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
-    let plan = plan_from_log(job.peer_last, job.is_ours, std::iter::once(zxid).chain(next));
+    let plan = plan_from_log(job.peer_last, job.is_oxkeeper, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
 }
 
@@ -309,7 +309,7 @@ fn send_snapshot(
     store: &Mutex<Store>,
     job: &SyncJob,
     take: Option<TakeSnapshot<'_>>,
-    out: &mut Outflow<'_>,
+    out: &mut SyncWriter<'_>,
 ) -> Result<Option<Replay>, SyncError> {
     // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
     // is sent only if the files cannot serve, since the quorum may depend on this learner.
@@ -340,7 +340,7 @@ fn send_snapshot(
     Ok(log)
 }
 
-fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut Outflow<'_>) -> Result<(), SyncError> {
+fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut SyncWriter<'_>) -> Result<(), SyncError> {
     info!("Sending the snapshot {zxid} to a learner whose last zxid is {}", job.peer_last);
     out.last = zxid;
     out.packet(PacketKind::SNAP, zxid, job.begins.as_deref())?;
@@ -377,7 +377,7 @@ fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
 fn send_file(
     zxid: Zxid,
     mut reader: SnapshotReader,
-    out: &mut Outflow<'_>,
+    out: &mut SyncWriter<'_>,
 ) -> Result<(), SyncError> {
     let mut scanner = BodyScanner::default();
     loop {

@@ -24,7 +24,7 @@ use std::{fmt, io};
 const RESERVE_ONE_OF: u64 = 6;
 const LARGEST_RESERVE: u64 = 1024;
 /// So many strangers may be on a port, however low the limit is, until descriptors are exhausted.
-const LEAST_STRANGERS: u64 = 4;
+const MIN_UNIDENTIFIED: u64 = 4;
 
 /// The lowest number that an accepted socket has had: about as many are the server's own.
 static LOWEST_ACCEPTED: AtomicU64 = AtomicU64::new(u64::MAX);
@@ -70,12 +70,12 @@ impl DescriptorSupply {
 
     /// Returns how many descriptors its port may spend now on connections that it could close for
     /// a new one: `wanted`, unless the limit is low or the reserve has been reached.
-    pub fn most_strangers(self, wanted: usize) -> usize {
+    pub fn max_unidentified(self, wanted: usize) -> usize {
         if self.is_exhausted() {
             return 1;
         }
         let share = if self.admits_client() { self.limit / 8 } else { self.reserve / 16 };
-        usize::try_from(share.max(LEAST_STRANGERS)).map_or(wanted, |share| share.min(wanted))
+        usize::try_from(share.max(MIN_UNIDENTIFIED)).map_or(wanted, |share| share.min(wanted))
     }
 }
 
@@ -146,8 +146,8 @@ mod tests {
                 |supply: DescriptorSupply| !supply.is_exhausted(),
             ];
             assert_eq!(admits.map(|admits| (own..).find(|n| !admits(at(*n)))), bounds.map(Some));
-            assert_eq!([own, bounds[0]].map(|number| at(number).most_strangers(64)), strangers);
-            assert_eq!(at(bounds[2]).most_strangers(64), 1);
+            assert_eq!([own, bounds[0]].map(|number| at(number).max_unidentified(64)), strangers);
+            assert_eq!(at(bounds[2]).max_unidentified(64), 1);
         }
     }
 

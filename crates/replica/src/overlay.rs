@@ -10,7 +10,7 @@ use oxkeeper_auth::Permissions;
 use oxkeeper_proto::collections::{HashMap, Seeded};
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, acl, path};
-use oxkeeper_tree::{ChildKey, Known, Near, NodeDigest, NodeId, Plan, Tree};
+use oxkeeper_tree::{ChildKey, Known, NodeDigest, NodeId, ParentCache, Plan, Tree};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
@@ -195,7 +195,7 @@ pub struct Overlay {
     zxid: Zxid,
     /// Number of its first change.
     begin: u64,
-    /// The cached lookups and digests of its operations, for [`Tree::carry_out`].
+    /// The cached lookups and digests of its operations, for [`Tree::apply_planned`].
     pub known: Vec<Known>,
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
@@ -210,11 +210,11 @@ pub struct Overlay {
     /// bytes that its budget regains.
     pub freed: Vec<(SessionId, usize)>,
     /// The parent of the node that was taken from the tree last.
-    near: RefCell<Near>,
+    near: RefCell<ParentCache>,
 }
 
 /// Number of chains at the beginning.
-const FEWEST_HEADS: usize = 64;
+const MIN_HEADS: usize = 64;
 /// Number of nodes whose chains are next to each other.
 const NEIGHBOURS: u32 = 64;
 
@@ -226,7 +226,7 @@ impl Overlay {
             permissions: None,
             changes: VecDeque::new(),
             first: 1,
-            heads: vec![0; FEWEST_HEADS],
+            heads: vec![0; MIN_HEADS],
             hasher: Seeded::default(),
             named: 0,
             names: String::new(),
@@ -310,7 +310,7 @@ impl Overlay {
         &self,
         tree: &Tree,
         path: &str,
-        find: impl Fn(&Tree, &str, &mut Near) -> Option<NodeId>,
+        find: impl Fn(&Tree, &str, &mut ParentCache) -> Option<NodeId>,
     ) -> Option<Record> {
         if let Some(change) = self.find_path(path) {
             return self.record(change);
@@ -419,7 +419,7 @@ impl Overlay {
         if self.named == 0 {
             self.names_start += self.names.len() as u64;
             self.names.clear();
-        } else if self.names.len() > MOST_UNUSED_BYTES {
+        } else if self.names.len() > MAX_UNUSED_BYTES {
             self.drop_unused_names();
         }
     }
@@ -433,7 +433,7 @@ impl Overlay {
     /// Frees the spare capacity that a large transaction has left, if nothing is pending.
     pub fn shrink(&mut self) {
         if self.changes.is_empty() {
-            (self.changes, self.heads) = (VecDeque::new(), vec![0; FEWEST_HEADS]);
+            (self.changes, self.heads) = (VecDeque::new(), vec![0; MIN_HEADS]);
             self.names.shrink_to_fit();
             self.children.clear();
         }
@@ -501,7 +501,7 @@ impl Overlay {
 
 /// Paths of applied changes are removed only from a buffer above this size, since that moves the
 /// rest.
-const MOST_UNUSED_BYTES: usize = 64 << 10;
+const MAX_UNUSED_BYTES: usize = 64 << 10;
 
 impl Change {
     /// Returns the owner of the node if the change creates one.

@@ -1,10 +1,10 @@
 //! Executes read requests against the committed tree: checks ACLs, registers watches and serializes
 //! the reply. Reads are local and never involve the leader.
 
-mod keeper;
+mod clickhouse;
 
 pub use crate::inbox::Excess;
-pub use keeper::{ReadPart, read_reads};
+pub use clickhouse::{ReadPart, read_reads};
 
 use crate::frame::{self, Gap, SHARED_FROM_BYTES};
 use crate::inbox::FrontShared;
@@ -21,7 +21,7 @@ use oxkeeper_proto::{
     ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
 };
 use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
-use oxkeeper_tree::{Near, Node, Tree};
+use oxkeeper_tree::{Node, ParentCache, Tree};
 use std::cell::RefCell;
 
 /// The watches of the connection's front.
@@ -58,7 +58,7 @@ pub struct Reading<'a> {
     /// Receiver of metrics.
     pub meter: &'a mut dyn Meter,
     /// The parent of the node that was read last.
-    pub near: &'a RefCell<Near>,
+    pub near: &'a RefCell<ParentCache>,
     /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
     pub gaps: &'a mut Vec<Gap>,
     /// The limit that the reply has exceeded.
@@ -95,7 +95,7 @@ impl From<ErrorCode> for Refused {
 /// no client accepts a reply of this size.
 pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 /// Longest list of names that leaves room in a frame for the header, the count and a Stat.
-const LONGEST_LIST_BYTES: usize = frame::LONGEST_BYTES - 16 - 4 - 68;
+const MAX_LIST_BYTES: usize = frame::MAX_BYTES - 16 - 4 - 68;
 
 impl<'a> Reading<'a> {
     /// Appends the reply to a read. For SetWatches, the events that the client missed come first.
@@ -306,7 +306,7 @@ impl<'a> Reading<'a> {
     ) -> Result<(), Refused> {
         let shared = match self.tree.listed_bytes(node.id()) {
             ..SHARED_FROM_BYTES => None,
-            SHARED_FROM_BYTES..=LONGEST_LIST_BYTES => self.tree.shared_children(node.id()),
+            SHARED_FROM_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
             _ => {
                 self.excess = Some(Excess::Frame);
                 return Err(ErrorCode::MARSHALLING_ERROR.into());

@@ -20,7 +20,7 @@ use oxkeeper_replica::reload::{
 use oxkeeper_replica::request::{ConnId, Now};
 use oxkeeper_tree::watches::Kinds;
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -42,9 +42,9 @@ fn state_of_the_vectors() -> State {
         is_by_secure_port: false,
         knows_read_only: true,
         has_left: false,
-        is_login_over: true,
+        is_sasl_finished: true,
         is_resumed: false,
-        has_strayed: true,
+        is_superseded: true,
         offered: 0xfc,
         identities: vec![Identity::new("ip", "10.0.0.7"), Identity::new("sasl", "zoë")],
         watches: vec![(paths.push("/a"), kinds(0x03)), (paths.push("/b"), kinds(0x1c))],
@@ -70,9 +70,9 @@ fn state_of_the_vectors() -> State {
         is_by_secure_port: true,
         knows_read_only: false,
         has_left: true,
-        is_login_over: false,
+        is_sasl_finished: false,
         is_resumed: true,
-        has_strayed: false,
+        is_superseded: false,
         offered: 0,
         identities: Vec::new(),
         watches: Vec::new(),
@@ -86,7 +86,7 @@ fn state_of_the_vectors() -> State {
     State {
         stopped_ms: 90_000,
         server: 2,
-        serving: Serving::Member(Tenure {
+        serving: Serving::Member(ServingState {
             epoch: 4,
             confirmed_ms: 89_950,
             base_ms: 89_920,
@@ -103,7 +103,7 @@ fn state_of_the_vectors() -> State {
             left_ms: 3000,
         }],
         heard: vec![(SessionId(0x201), 6000)],
-        bars: vec![(SessionId(0x105), 95_000)],
+        bans: vec![(SessionId(0x105), 95_000)],
         paths,
         connections: vec![first, second],
         extra: b"{}".to_vec(),
@@ -136,7 +136,7 @@ fn output_that_connections_share_is_transferred_once_and_stays_shared() {
 #[test]
 fn damaged_bytes_are_refused_or_are_the_only_encoding_of_another_state() {
     for length in 0..VERSION_2.len() {
-        let expected = if length < 8 { FormatError::Foreign } else { FormatError::Truncated };
+        let expected = if length < 8 { FormatError::BadMagic } else { FormatError::Truncated };
         assert_eq!(State::decode(&VERSION_2[..length]), Err(expected), "{length} bytes");
     }
     assert_eq!(State::decode(&[VERSION_2, &[0]].concat()), Err(FormatError::Invalid("end")));

@@ -3,7 +3,7 @@
 
 use crate::Users;
 use crate::mechanism::{DIGEST, KERBEROS, is_of_gssapi};
-use crate::{Acceptor, Authenticated, Initiative, Initiator, Refusal, Verdict};
+use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
@@ -11,8 +11,8 @@ use oxkeeper_proto::java_string;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-const LONGEST_RESPONSE: usize = 4096;
-const LONGEST_CHALLENGE: usize = 2048;
+const MAX_RESPONSE: usize = 4096;
+const MAX_CHALLENGE: usize = 2048;
 
 /// Who logs in to whom. It decides the names that both sides put into their hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl DigestAcceptor {
     }
 
     fn check(&self, response: &[u8]) -> Result<Verdict, Refusal> {
-        if response.len() > LONGEST_RESPONSE {
+        if response.len() > MAX_RESPONSE {
             return Err(Refusal::Malformed("the response is too long"));
         }
         let directives = Directives::parse(response)?;
@@ -176,7 +176,7 @@ impl DigestInitiator {
     }
 
     fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, String), Refusal> {
-        if challenge.len() > LONGEST_CHALLENGE {
+        if challenge.len() > MAX_CHALLENGE {
             return Err(Refusal::Malformed("the challenge is too long"));
         }
         let directives = Directives::parse(challenge)?;
@@ -230,21 +230,21 @@ impl DigestInitiator {
 }
 
 impl Initiator for DigestInitiator {
-    fn step(&mut self, token: &[u8]) -> Result<Initiative, Refusal> {
+    fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Start => {
                 self.state = State::Challenged;
-                Ok(Initiative::Send(Vec::new()))
+                Ok(InitiatorStep::Send(Vec::new()))
             }
             State::Challenged => {
                 let (answer, expected) = self.answer(token)?;
                 self.state = State::Answered(expected);
-                Ok(Initiative::Send(answer))
+                Ok(InitiatorStep::Send(answer))
             }
             State::Answered(expected) => {
                 let proof = Directives::parse(token)?.proof.unwrap_or_default();
                 if bool::from(proof.ct_eq(expected.as_bytes())) {
-                    Ok(Initiative::Done)
+                    Ok(InitiatorStep::Done)
                 } else {
                     Err(Refusal::UnprovenServer)
                 }

@@ -1,13 +1,13 @@
 //! Parses JAAS configuration files with the grammar of the JDK's `ConfigFile`. `section` interprets
 //! the login modules.
 
-use oxkeeper_java_text::saved;
+use oxkeeper_java_text::encoding;
 use oxkeeper_proto::java_string;
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// The sections that ZooKeeper's options name unless they are set. Errors may always show these.
-const USUAL_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
+const STANDARD_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
 
 /// A file that was read: sections by name, each with its modules.
 #[derive(Clone, Debug, Default)]
@@ -190,7 +190,7 @@ impl JaasFile {
         bytes: &[u8],
         property: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, JaasError> {
-        Self::parse(&saved::decode(bytes), property)
+        Self::parse(&encoding::decode(bytes), property)
     }
 
     /// Reads a file's text. `property` gives Java's system properties, which `${name}` in values
@@ -210,7 +210,7 @@ impl JaasFile {
             let name = parser.next.text().unwrap_or_default();
             let position = parser.position();
             parser.section = Some(name.clone())
-                .filter(|name| !position.is_secret || USUAL_SECTIONS.contains(&name.as_str()));
+                .filter(|name| !position.is_secret || STANDARD_SECTIONS.contains(&name.as_str()));
             parser.advance();
             let modules = parser.section()?;
             if sections.insert(name, modules).is_some() {
@@ -274,7 +274,7 @@ struct Words<'a> {
 /// Whether a character looks like a blank or like nothing, and comes from an editor or a web page.
 /// For Java it is a letter, which spoils the name beside it.
 fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | saved::MARK)
+    matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | encoding::MARK)
 }
 
 fn is_digit(c: char) -> bool {

@@ -29,9 +29,9 @@ pub const ERROR_TYPE: i32 = -1;
 /// The most bytes that the writer leaves without an fsync, and so the longest part of a log that
 /// one power cut can damage. Java's own batches (1,000 requests) are far shorter unless they carry
 /// megabytes of data each.
-pub const LONGEST_BATCH_BYTES: usize = 8 << 20;
+pub const MAX_BATCH_BYTES: usize = 8 << 20;
 
-/// The length of one write. A single record that exceeds [`LONGEST_BATCH_BYTES`] is also fsynced in
+/// The length of one write. A single record that exceeds [`MAX_BATCH_BYTES`] is also fsynced in
 /// such pieces, so that a power cut can damage only the last one.
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
@@ -82,7 +82,7 @@ pub enum LogEnd {
         records_follow: bool,
     },
     /// Unlike any interrupted write.
-    Damaged(String),
+    Corrupt(String),
 }
 
 /// The result of reading a log to its end.
@@ -290,7 +290,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
     if data_end < FILE_HEADER.len() && FILE_HEADER.starts_with(bytes.get(0..data_end)?) {
         return Ok(LogEnd::Torn { records_follow: false });
     }
-    if data_end <= LONGEST_BATCH_BYTES
+    if data_end <= MAX_BATCH_BYTES
         && bytes.length() >= SECTOR_BYTES
         && is_zero(bytes.get(0..SECTOR_BYTES)?)
     {
@@ -298,7 +298,7 @@ fn judge_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd
             records_follow: find_record(bytes, 0, data_end)? != Found::None,
         });
     }
-    Ok(LogEnd::Damaged("bad magic number, expected ZKLG".to_owned()))
+    Ok(LogEnd::Corrupt("bad magic number, expected ZKLG".to_owned()))
 }
 
 /// Judges a place where no valid record begins although data follow.
@@ -321,12 +321,12 @@ fn judge(
     let follows = find_record(bytes, offset + 1, data_end)?;
     if follows == Found::Unclear {
         let reason = format!("corrupt record at offset {offset}; valid records may follow");
-        return Ok(LogEnd::Damaged(reason));
+        return Ok(LogEnd::Corrupt(reason));
     }
     let records_follow = follows != Found::None;
     let whole_to = if let Found::At(next) = follows { next } else { data_end };
     if is_whole_with_wrong_length(bytes, offset, whole_to)? {
-        return Ok(LogEnd::Damaged(format!("invalid record length at offset {offset}")));
+        return Ok(LogEnd::Corrupt(format!("invalid record length at offset {offset}")));
     }
     if !records_follow {
         if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
@@ -352,7 +352,7 @@ fn judge(
         _ => false,
     };
     let in_flight = match data_end - offset {
-        ..=LONGEST_BATCH_BYTES => Some(offset),
+        ..=MAX_BATCH_BYTES => Some(offset),
         // A record longer than a batch: all but its last piece was fsynced before.
         _ if whole_to + PIECE_BYTES > data_end => {
             Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
@@ -371,7 +371,7 @@ fn judge(
         Problem::Mark(..) => "invalid end-of-record marker",
     };
     let behind = if records_follow { "; valid records follow" } else { "" };
-    Ok(LogEnd::Damaged(format!("{what} at offset {offset}{behind}")))
+    Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{behind}")))
 }
 
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
@@ -545,7 +545,7 @@ mod tests {
             bytes[at] ^= 1;
             let (good, scan) = decode_log(&bytes);
             assert_eq!(good.len(), 1, "{at}");
-            assert!(matches!(scan.end, LogEnd::Damaged(_)), "{at}: {:?}", scan.end);
+            assert!(matches!(scan.end, LogEnd::Corrupt(_)), "{at}: {:?}", scan.end);
         }
     }
 
@@ -568,7 +568,7 @@ mod tests {
             // The byte alone is damage.
             let mut bytes = whole;
             bytes[2 * SECTOR_BYTES + in_last - 2] ^= 7;
-            assert!(matches!(decode_log(&bytes).1.end, LogEnd::Damaged(_)), "{in_last}");
+            assert!(matches!(decode_log(&bytes).1.end, LogEnd::Corrupt(_)), "{in_last}");
         }
     }
 
@@ -577,7 +577,7 @@ mod tests {
     #[test]
     fn a_missing_sector_at_the_end_of_a_very_long_record_is_a_torn_write() {
         let data: Vec<u8> =
-            (0..LONGEST_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
+            (0..MAX_BATCH_BYTES + (1 << 20)).map(|i| (i * 31 % 251) as u8 | 1).collect();
         let whole = log(&[payload(1, b"one"), payload(2, &data)], 1000);
         let data_end = whole.len() - 1000;
         for (from_end, expected) in
@@ -596,7 +596,7 @@ mod tests {
         }
         let mut bytes = whole;
         bytes[data_end - 30_000] ^= 2;
-        assert!(matches!(decode_log(&bytes).1.end, LogEnd::Damaged(_)), "one byte");
+        assert!(matches!(decode_log(&bytes).1.end, LogEnd::Corrupt(_)), "one byte");
     }
 
     #[test]
@@ -622,7 +622,7 @@ mod tests {
             for padding in [0, 2000] {
                 bytes.resize(cut + padding, 0);
                 let (good, scan) = decode_log(&bytes);
-                assert!(!matches!(scan.end, LogEnd::Damaged(_)), "{cut} {padding} {:?}", scan.end);
+                assert!(!matches!(scan.end, LogEnd::Corrupt(_)), "{cut} {padding} {:?}", scan.end);
                 for (record, payload) in good.iter().zip(&records) {
                     assert_eq!(record.payload, payload);
                 }

@@ -39,7 +39,7 @@ use std::sync::Arc;
 /// A corrupt history, and what its owner can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
-pub struct Damaged {
+pub struct Corrupt {
     /// The damage, with file, offset and zxid.
     pub reason: String,
     /// The remedy.
@@ -56,7 +56,7 @@ pub enum OpenError {
     /// Logs and snapshots are in each other's directory: dataDir or dataLogDir was changed.
     Misplaced(String),
     /// The history is corrupt.
-    Damaged(Damaged),
+    Corrupt(Corrupt),
     /// A system call has failed.
     Io(PathBuf, io::Error),
 }
@@ -66,20 +66,20 @@ impl fmt::Display for OpenError {
         match self {
             Self::Directory(reason) | Self::Misplaced(reason) => f.write_str(reason),
             Self::InUse(path) => write!(f, "{} is in use by another server", path.display()),
-            Self::Damaged(damaged) => damaged.fmt(f),
+            Self::Corrupt(corrupt) => corrupt.fmt(f),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }
     }
 }
 
-impl From<Damaged> for OpenError {
-    fn from(damaged: Damaged) -> Self {
-        Self::Damaged(damaged)
+impl From<Corrupt> for OpenError {
+    fn from(corrupt: Corrupt) -> Self {
+        Self::Corrupt(corrupt)
     }
 }
 
-fn damaged(reason: impl Into<String>, remedy: &str) -> Damaged {
-    Damaged { reason: reason.into(), remedy: remedy.to_owned() }
+fn corrupt(reason: impl Into<String>, remedy: &str) -> Corrupt {
+    Corrupt { reason: reason.into(), remedy: remedy.to_owned() }
 }
 
 /// The options that decide what counts.
@@ -230,10 +230,10 @@ fn check_without_snapshot(
     options: &OpenOptions,
     failed: &[Zxid],
     notes: &[String],
-) -> Result<(), Damaged> {
+) -> Result<(), Corrupt> {
     let is_trusted = options.trust_empty_snapshot && failed.iter().all(|zxid| *zxid == Zxid::ZERO);
     if !failed.is_empty() && !is_trusted {
-        return Err(damaged(
+        return Err(corrupt(
             format!(
                 "Not able to find valid snapshots in {}: {}.",
                 place.snapshots.display(),
@@ -248,7 +248,7 @@ fn check_without_snapshot(
         let remedy = "If this directory comes from ZooKeeper 3.4 or older, which wrote no initial \
                       snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; otherwise \
                       restore a snapshot from a backup.";
-        return Err(damaged(
+        return Err(corrupt(
             "No snapshot found, but there are log entries. Something is broken!",
             remedy,
         ));
@@ -316,7 +316,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
              end at zxid {}.",
             history.last
         );
-        return Err(damaged(
+        return Err(corrupt(
             reason,
             "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
         )
@@ -338,7 +338,7 @@ pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize
 pub fn recover(
     files: &[(&str, &[u8])],
     options: &OpenOptions,
-) -> Result<Recovered<Vec<u8>>, Damaged> {
+) -> Result<Recovered<Vec<u8>>, Corrupt> {
     let directory = Path::new("/version-2");
     let disk = SimDisk::new();
     for (name, bytes) in files {
@@ -349,8 +349,8 @@ pub fn recover(
     let place = Place { disk: &disk, snapshots: directory, logs: directory };
     let recovered =
         recover_in(&place, options, &[], read_opaque_body).map_err(|error| match error {
-            OpenError::Damaged(damaged) => damaged,
-            other => damaged(other.to_string(), ""),
+            OpenError::Corrupt(corrupt) => corrupt,
+            other => corrupt(other.to_string(), ""),
         })?;
     match recovered.history.unfinished {
         Some(zxid) => {

@@ -14,9 +14,9 @@ mod unreachable;
 
 use crate::config::{AddressMatch, Config};
 use crate::established::Established;
-use crate::notification::{Doubt, Notification, WireError, encode_notification};
+use crate::notification::{Notification, Suspicion, WireError, encode_notification};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::Heard;
+use crate::shared::VoterSummary;
 use crate::vote::{PeerState, Vote};
 use crate::waiting::Obstacle;
 use bytes::Bytes;
@@ -328,7 +328,7 @@ impl Election {
 
     /// Returns what decides whether the promise of a new server to the elected leader counts
     /// (`newcomer-waits`).
-    pub(crate) fn heard(&self) -> Heard {
+    pub(crate) fn heard(&self) -> VoterSummary {
         let vote = self.vote();
         let leaders = self
             .offers
@@ -341,7 +341,7 @@ impl Election {
         let is_outbid = |(sid, offer): (&Sid, &(i64, i64))| {
             *offer > leaders && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
         };
-        Heard {
+        VoterSummary {
             is_outbid: self.offers.iter().any(is_outbid),
             are_all: self
                 .voters
@@ -419,7 +419,7 @@ impl Election {
     /// if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
-        let is_taken = match self.config.whereabouts(self.me, &config) {
+        let is_taken = match self.config.compare_address(self.me, &config) {
             AddressMatch::Here => true,
             // This server has left the ensemble, or is about to join it. With
             // `oxkeeper.autoReconfig` it must not vote by its list meanwhile: the voters may need
@@ -821,7 +821,7 @@ impl Election {
     }
 
     /// Sends the vote with a doubt about a leader appended.
-    pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Doubt) {
+    pub(crate) fn send_doubt(&mut self, to: Sid, doubt: Suspicion) {
         let message = doubt.append_to(&self.encode(self.vote().election_epoch));
         self.outputs.push_back(ElectionOutput::Send { to, message });
     }

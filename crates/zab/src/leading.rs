@@ -1,14 +1,14 @@
 //! The leader role. It agrees on a new epoch with a quorum and synchronises its learners
 //! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers `sync`
-//! (`syncs.rs`), and may transfer leadership (`hand_over.rs`).
+//! (`syncs.rs`), and may transfer leadership (`leadership_transfer.rs`).
 //!
 //! The leader counts its own ACK only after [`Input::LogSynced`], so every commit is durable on a
 //! quorum. A standalone server is a leader that starts established and has no learners or timers.
 
 mod broadcast;
 mod epoch;
-mod hand_over;
-mod heartbeats;
+mod leadership_transfer;
+mod lease;
 mod progress;
 mod survey;
 mod syncs;
@@ -20,14 +20,14 @@ use crate::peer::{Input, LeaderView, LearnerPort, LearnerView, LinkId};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::{NOT_FOLLOWED, Reason, Shared, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
-use hand_over::HandOver;
-use heartbeats::Heartbeats;
+use leadership_transfer::LeadershipTransfer;
+use lease::LeaseTimer;
 use log::warn;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 use syncs::PendingSyncs;
 
-pub(crate) use progress::Standstill;
+pub(crate) use progress::StallCounter;
 pub use progress::stall_ms;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +59,8 @@ pub(crate) struct Leading {
     /// When the next PINGs are due, milliseconds.
     ping_ms: u64,
     ping_rounds: u64,
-    heartbeats: Heartbeats,
-    hand_over: Option<Box<HandOver>>,
+    heartbeats: LeaseTimer,
+    hand_over: Option<Box<LeadershipTransfer>>,
     syncs: PendingSyncs,
     /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
     reconfiguration: Option<Reconfiguration>,
@@ -77,14 +77,14 @@ pub(crate) struct Leading {
     /// Bytes of the last, the smallest and the largest proposal.
     proposal_sizes: Option<[usize; 3]>,
     /// For how long the first proposal has waited for its commit, and for this server's log.
-    commits: Standstill,
-    own_log: Standstill,
+    commits: StallCounter,
+    own_log: StallCounter,
 }
 
 impl Leading {
     /// Begins the role of a server that was elected. It ends unless a quorum has connected within
-    /// `patience_ms`.
-    pub fn begin(now_ms: u64, shared: &mut Shared, patience_ms: u64) -> Self {
+    /// `epoch_timeout_ms`.
+    pub fn begin(now_ms: u64, shared: &mut Shared, epoch_timeout_ms: u64) -> Self {
         shared.keeper_features = shared.options.keeper_features;
         shared
             .outputs
@@ -93,7 +93,7 @@ impl Leading {
             phase: Phase::Discovery,
             is_standalone: false,
             epoch: 0,
-            deadline_ms: now_ms + patience_ms,
+            deadline_ms: now_ms + epoch_timeout_ms,
             ping_ms: now_ms + shared.options.tick_ms / 2,
             elected_ms: now_ms,
             ..Self::standalone(shared)
@@ -118,7 +118,7 @@ impl Leading {
             deadline_ms: u64::MAX,
             ping_ms: u64::MAX,
             ping_rounds: 0,
-            heartbeats: Heartbeats::default(),
+            heartbeats: LeaseTimer::default(),
             hand_over: None,
             syncs: PendingSyncs::default(),
             reconfiguration: None,
@@ -128,15 +128,15 @@ impl Leading {
             established_ms: 0,
             confirmed_ms: 0,
             proposal_sizes: None,
-            commits: Standstill::default(),
-            own_log: Standstill::default(),
+            commits: StallCounter::default(),
+            own_log: StallCounter::default(),
         }
     }
 
     /// Returns whether the leader has waited longer than this for a quorum to connect, and still
     /// does.
-    pub fn has_waited_longer(&self, now_ms: u64, patience_ms: u64) -> bool {
-        self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > patience_ms
+    pub fn has_waited_longer(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
+        self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > epoch_timeout_ms
     }
 
     /// Returns whether a quorum has connected.
@@ -290,7 +290,7 @@ impl Leading {
             }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
-            | Input::CutRefused
+            | Input::TruncateRefused
             | Input::Diverged { .. }
             | Input::Notification { .. }
             | Input::ElectionLink { .. }
@@ -353,7 +353,9 @@ impl Leading {
                 self.pinged(now_ms, shared, at, &packet)
             }
             (Stage::Serving, PacketKind::PROBE) => self.take_probe(shared, at, &packet),
-            (Stage::Serving, PacketKind::BEAT) => self.take_beat(now_ms, shared, at, &packet),
+            (Stage::Serving, PacketKind::BEAT) => {
+                self.handle_lease_message(now_ms, shared, at, &packet)
+            }
             (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
                 self.request(shared, at, packet)
             }

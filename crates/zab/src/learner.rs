@@ -5,10 +5,11 @@
 //! ([`Stage::Registered`]) and tracks its ACKs.
 
 use crate::catch_up::{self, Source};
-use crate::leading::Standstill;
+use crate::leading::StallCounter;
 use crate::output::{Output, PeerStep};
 use crate::packet::{
-    Answer, Heartbeat, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, Past,
+    HistoryMatch, HistorySummary, LeaderFlags, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet,
+    PacketKind,
 };
 use crate::peer::{LearnerView, LinkId};
 use crate::quorum::Sid;
@@ -18,7 +19,7 @@ use log::warn;
 use oxkeeper_proto::{Zxid, mutant};
 use std::ops::{Deref, DerefMut};
 
-const NUMBER_IS_TAKEN: &str = "another live server with the same id is connected. If two servers \
+const DUPLICATE_ID: &str = "another live server with the same id is connected. If two servers \
      share the id, correct the myid file of one of them";
 
 /// How far the handshake with a learner is.
@@ -50,15 +51,15 @@ pub(crate) struct Learner {
     pub sid: Sid,
     pub is_observer: bool,
     /// An Oxkeeper server, which understands more than Java's.
-    pub is_ours: bool,
+    pub is_oxkeeper: bool,
     /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
     pub is_3_4: bool,
     /// What it has said about its history; ZooKeeper servers say nothing.
-    pub past: Option<Past>,
+    pub past: Option<HistorySummary>,
     /// It holds a lease if the leader grants one.
-    pub takes_leases: bool,
-    /// See [`LearnerInfo::takes_probes`].
-    pub takes_probes: bool,
+    pub supports_leases: bool,
+    /// See [`LearnerInfo::supports_probes`].
+    pub supports_probes: bool,
     /// The last transaction that it had before its catch-up.
     pub last: Zxid,
     /// See [`crate::SyncJob::wants_diff`].
@@ -82,7 +83,7 @@ pub(crate) struct Learner {
     /// the learner does not serve, and only has to make progress.
     pub backlog_end: Zxid,
     /// For how long it has acknowledged nothing although proposals wait.
-    pub log: Standstill,
+    pub log: StallCounter,
     pub pings: Pings,
 }
 
@@ -94,11 +95,11 @@ impl Learner {
             stage: Stage::Connected,
             sid: Sid(0),
             is_observer: false,
-            is_ours: false,
+            is_oxkeeper: false,
             is_3_4: false,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
             last: Zxid::ZERO,
             wants_diff: false,
             source: Source::Memory,
@@ -110,7 +111,7 @@ impl Learner {
             durable: Zxid(-1),
             unacknowledged: Unacknowledged::default(),
             backlog_end: Zxid(-1),
-            log: Standstill::default(),
+            log: StallCounter::default(),
             pings: Pings::default(),
         }
     }
@@ -356,9 +357,9 @@ impl Learners {
         let learner = &mut self.list[at];
         (learner.sid, learner.stage) = (sid, Stage::Registered);
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_ours, learner.past, learner.takes_leases) =
-            (info.is_ours, info.past, info.takes_leases);
-        learner.takes_probes = info.takes_probes;
+        (learner.is_oxkeeper, learner.past, learner.supports_leases) =
+            (info.is_oxkeeper, info.past, info.supports_leases);
+        learner.supports_probes = info.supports_probes;
         learner.is_3_4 = info.config_version.is_none();
         learner.was_member = info.past.is_some_and(|past| past.was_member);
         learner.accepted = epoch_of(packet.zxid);
@@ -393,7 +394,7 @@ impl Learners {
                 && l.stage == Stage::Serving
                 && now_ms < l.heard_ms + shared.options.tick_ms
         };
-        if self.list.iter().any(answers) { Err(NUMBER_IS_TAKEN) } else { Ok(sid) }
+        if self.list.iter().any(answers) { Err(DUPLICATE_ID) } else { Ok(sid) }
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.
@@ -409,7 +410,7 @@ impl Learners {
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
         let info = shared.leader_info(learner.past.as_ref(), is_established);
-        if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == Answer::Lacks) {
+        if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
             warn!(
                 "Server {} cannot join: its data diverges from this ensemble's or is ahead of it. \
                  See its log for the remedy",
@@ -482,15 +483,15 @@ impl Learners {
     }
 
     /// Sends UPTODATE, with the terms of the leases for a learner that takes them.
-    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: Heartbeat) {
+    pub fn up_to_date(&mut self, shared: &mut Shared, at: usize, terms: LeaderFlags) {
         let learner = &mut self.list[at];
         learner.stage = Stage::Serving;
-        let data = learner.takes_leases.then(|| terms.encode());
+        let data = learner.supports_leases.then(|| terms.encode());
         shared.send(learner.link, Packet { data, ..Packet::new(PacketKind::UPTODATE, Zxid(-1)) });
     }
 
     /// Returns whether a learner serves clients without a lease.
     pub fn has_unleased(&self) -> bool {
-        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.takes_leases)
+        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.supports_leases)
     }
 }

@@ -12,23 +12,28 @@
 //! - After T the session may expire.
 //!
 //! Even on a healthy server the base is up to two round trips and two heartbeats old, which can
-//! exceed a third of a short timeout. The first deadline is therefore at least [`LEAST_ANSWER_MS`],
+//! exceed a third of a short timeout. The first deadline is therefore at least [`MIN_ANSWER_MS`],
 //! and the other two shift by the same amount. That minimum is a constant, so that servers need not
 //! negotiate it.
 
-use crate::silence::HEARTBEAT_MS;
+mod grants;
+pub(crate) mod message;
+pub(crate) mod state;
+pub(crate) mod timeout;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use timeout::HEARTBEAT_MS;
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
 /// The minimum time after the base during which clients are answered. It allows for round trips of
 /// 400 ms.
-pub const LEAST_ANSWER_MS: u64 = 1200;
+pub const MIN_ANSWER_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
 pub fn answer_ms(timeout_ms: u64) -> u64 {
-    (timeout_ms / 3).max(LEAST_ANSWER_MS)
+    (timeout_ms / 3).max(MIN_ANSWER_MS)
 }
 
 /// Returns how long after the base its connection is closed, milliseconds.
@@ -65,7 +70,7 @@ pub enum Outage {
     Isolated,
 }
 
-/// The lease as one thread that serves clients reads it, without a lock. [`crate::Vitals::lease`]
+/// The lease as one thread that serves clients reads it, without a lock. [`crate::Leases::lease`]
 /// makes one.
 #[derive(Debug)]
 pub struct Lease {
@@ -108,7 +113,7 @@ impl Lease {
 
 /// The leader's record of which servers may be serving the client of one session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Whereabouts {
+pub struct SessionLocation {
     /// One bit for each learner that has reported the session to this leader. Learners may share a
     /// bit, which can only delay the expiry.
     pub(crate) members: u64,
@@ -119,7 +124,7 @@ pub struct Whereabouts {
     pub(crate) timeout_ms: u64,
 }
 
-impl Whereabouts {
+impl SessionLocation {
     /// Returns the session's timeout if its client may have been connected when an outage began,
     /// and may have been disconnected by it. Learners report their clients every `report_ms`.
     pub fn displaced_timeout_ms(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {

@@ -5,36 +5,35 @@
 //! durable, it waits for an input that confirms this.
 
 mod convergence;
-mod hand_over;
-mod prospects;
+mod leadership_transfer;
+mod lease;
 mod reload;
-mod silence;
 mod status;
 mod waiting;
 
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
-use crate::feeding::Feeding;
 use crate::following::{Following, Upstream};
 use crate::history::{End, History};
 use crate::leading::Leading;
+use crate::lease::timeout::LeaderPauses;
 use crate::masters::Masters;
-use crate::notification::{Doubt, Notification};
+use crate::notification::{Notification, Suspicion};
+use crate::observer_master::ObserverMaster;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
-use crate::shared::{HANDED_OVER, Reason, Shared};
-use crate::silence::LeaderPauses;
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
 use crate::vote::PeerState;
 use bytes::Bytes;
+use lease::failure_detection::Suspicions;
+use lease::isolation::Isolation;
 use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
-use prospects::Prospects;
-use silence::Doubts;
 use std::collections::VecDeque;
 
-pub use prospects::WITHOUT_PROSPECT_MS;
-pub use reload::{Tail, Tenure};
+pub use lease::isolation::WITHOUT_PROSPECT_MS;
+pub use reload::{ServingState, Tail};
 
 pub use crate::input::{Departure, Input, LearnerPort, LinkId, SyncOrigin};
 pub use crate::options::{Durable, PeerOptions};
@@ -69,11 +68,11 @@ pub struct Peer {
     /// Since when this server has had no leader, milliseconds, and why.
     leaderless: Option<(u64, ElectionCause)>,
     /// What other members say about a leader that this server does not hear.
-    doubts: Doubts,
+    doubts: Suspicions,
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     pauses: LeaderPauses,
-    prospects: Prospects,
+    prospects: Isolation,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
     served: Option<(i64, bool)>,
     masters: Masters,
@@ -99,10 +98,10 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: None,
-            doubts: Doubts::default(),
+            doubts: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Prospects::default(),
+            prospects: Isolation::default(),
             served: None,
             masters: Masters::default(),
         }
@@ -138,10 +137,10 @@ impl Peer {
             announced: None,
             looking_since_ms: None,
             leaderless: Some((now_ms, ElectionCause::Start)),
-            doubts: Doubts::default(),
+            doubts: Suspicions::default(),
             is_retired: false,
             pauses: LeaderPauses::default(),
-            prospects: Prospects::default(),
+            prospects: Isolation::default(),
             served: None,
             masters: Masters::default(),
         };
@@ -165,7 +164,7 @@ impl Peer {
         }
         let is_tick = matches!(input, Input::Tick);
         match input {
-            Input::CutRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
+            Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
             Input::Tick => self.shared.awake.tick(now_ms),
             Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
             Input::HandOver { departure, .. } => self.is_retired |= departure == Departure::Stop,
@@ -192,7 +191,7 @@ impl Peer {
         }
         self.settle_role(now_ms);
         if is_tick {
-            self.watch_prospects(now_ms);
+            self.update_isolation(now_ms);
         }
     }
 
@@ -250,8 +249,8 @@ impl Peer {
         }
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
-                if let Some(doubt) = Doubt::decode(&message) {
-                    return self.hear_doubt(now_ms, from, doubt);
+                if let Some(doubt) = Suspicion::decode(&message) {
+                    return self.handle_suspicion(now_ms, from, doubt);
                 }
                 match Notification::decode(&message) {
                     Ok(vote) => self.hear_vote(now_ms, from, vote),
@@ -278,7 +277,7 @@ impl Peer {
     fn hear_vote(&mut self, now_ms: u64, from: Sid, vote: Notification) {
         let is_looking = vote.state == Some(PeerState::Looking);
         if is_looking {
-            self.shared.vitals.lock().reach(now_ms, from, true);
+            self.shared.leases.lock().reach(now_ms, from, true);
             self.note_applicant(now_ms, from);
             self.learn_pause(now_ms, from, &vote);
         }
@@ -450,7 +449,7 @@ impl Peer {
                 }
             }
             Input::LogSynced { through } => self.shared.history.note_durable(through),
-            Input::CutRefused => self.shared.cut_refused(),
+            Input::TruncateRefused => self.shared.cut_refused(),
             Input::LogRefused { from } => {
                 self.shared.history.withdraw(from, &mut self.shared.outputs);
             }
@@ -521,7 +520,7 @@ impl Peer {
     fn confirmation(&self, now_ms: u64) -> Option<(u64, bool)> {
         match &self.state {
             State::Leading(leading) if leading.is_established() => {
-                let by_beats_ms = self.shared.vitals.lock().confirmed_ms(now_ms, self.me());
+                let by_beats_ms = self.shared.leases.lock().confirmed_ms(now_ms, self.me());
                 Some((leading.confirmed_ms().max(by_beats_ms.unwrap_or(0)), leading.is_leased()))
             }
             State::Following(following) if following.is_serving() => {
@@ -535,12 +534,12 @@ impl Peer {
     fn leave(&mut self, now_ms: u64, reason: Reason) {
         info!("Restarting leader election: {reason}");
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
-            self.shared.meet(obstacle);
+            self.shared.report_obstacle(obstacle);
         }
         self.note_unreachable_leader(now_ms, reason);
         self.shared.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
-        self.doubts = Doubts::default();
+        self.doubts = Suspicions::default();
         let links: Vec<LinkId> = match &mut self.state {
             State::Leading(leading) => {
                 leading.end_probes(&mut self.shared);
@@ -548,7 +547,7 @@ impl Peer {
             }
             State::Following(following) => {
                 following.end_probes(&mut self.shared);
-                let observers = following.feeding().into_iter().flat_map(Feeding::links);
+                let observers = following.feeding().into_iter().flat_map(ObserverMaster::links);
                 following.link().into_iter().chain(observers).collect()
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => Vec::new(),
@@ -574,11 +573,11 @@ impl Peer {
             self.served = Some((self.shared.current, was_leased));
             self.note_role_end(now_ms);
         }
-        self.shared.vitals.lock().resign();
+        self.shared.leases.lock().resign();
         if let Some(election) = &mut self.election {
             election.stop();
             if let State::Following(following) = &self.state
-                && reason == HANDED_OVER
+                && reason == LEADERSHIP_TRANSFERRED
             {
                 election.set_departed(following.leader(), following.epoch());
             }
@@ -587,7 +586,7 @@ impl Peer {
         self.shared.abandon_snapshot();
         self.shared.outputs.push_back(Output::Role(RoleChange::Look { reason }));
         self.state = State::Ending { step: self.shared.barrier() };
-        self.watch_prospects(now_ms);
+        self.update_isolation(now_ms);
     }
 
     /// Begins the role that an election has given.
@@ -603,7 +602,7 @@ impl Peer {
         debug_assert!(!self.shared.has_pending_epoch(), "roles-do-not-overlap: epoch not durable");
         debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
-            self.shared.vitals.lock().has_resigned(),
+            self.shared.leases.lock().has_resigned(),
             "told-before-expiry: still renewing the leases of the previous role"
         );
         self.count_election(now_ms);
@@ -612,12 +611,12 @@ impl Peer {
         let connect_timeout_ms = election.unreachable.connect_timeout_ms();
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
         self.state = if leader == self.shared.me() {
-            let patience_ms = if is_successor {
-                hand_over::PATIENCE_MS
+            let epoch_timeout_ms = if is_successor {
+                leadership_transfer::SUCCESSOR_TIMEOUT_MS
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };
-            State::Leading(Leading::begin(now_ms, &mut self.shared, patience_ms))
+            State::Leading(Leading::begin(now_ms, &mut self.shared, epoch_timeout_ms))
         } else {
             let is_observer = self.shared.is_observer();
             let upstream = match is_observer && self.shared.options.observer_masters {
@@ -680,10 +679,10 @@ impl Peer {
                 }
                 ElectionOutput::Elected { leader, .. } => self.elected(now_ms, leader),
                 ElectionOutput::VoterLooks { from } => {
-                    let patience_ms = self.shared.options.epoch_patience_ms;
+                    let epoch_timeout_ms = self.shared.options.epoch_timeout_ms;
                     if let State::Leading(leading) = &self.state
-                        && patience_ms.is_some_and(|patience_ms| {
-                            leading.has_waited_longer(now_ms, patience_ms)
+                        && epoch_timeout_ms.is_some_and(|epoch_timeout_ms| {
+                            leading.has_waited_longer(now_ms, epoch_timeout_ms)
                         })
                     {
                         info!("Server {from} voted for this server but is LOOKING again");

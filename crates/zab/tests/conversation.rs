@@ -4,12 +4,13 @@
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
 use bytes::Bytes;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{self, Txn};
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Standing, Zxid};
 use oxkeeper_zab::packet::{
-    self, Answer, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Past, RequestData, encode_milestones,
+    self, HistoryMatch, HistorySummary, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, RequestData,
+    encode_milestones,
 };
 use oxkeeper_zab::{
     ClientEvent, Config, ConfigStep, DiskStep, Durable, Input, LearnerPort, LinkId, Member,
@@ -490,7 +491,7 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
     server.promises(5);
     server.hears_plain(PacketKind::TRUNC, z(2, 1));
     server.proposed(z(3, 1));
-    assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
+    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     assert_eq!(server.peer.last_logged(), z(2, 3));
     assert_eq!(server.link_up(), ["FOLLOWERINFO 5:0 86 bytes"]);
     assert_eq!(
@@ -686,10 +687,10 @@ fn info(kind: PacketKind, sid: i64, accepted: u32) -> Packet {
         sid: Some(sid),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     Packet::with_data(kind, z(accepted, 0), info.encode())
 }
@@ -941,10 +942,10 @@ fn an_oxkeeper_learner_is_truncated_across_epochs() {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(0),
-        is_ours: true,
+        is_oxkeeper: true,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     server.from(2, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), ours.encode()));
     assert_eq!(
@@ -963,20 +964,20 @@ fn another_history_is_replaced_and_not_continued() {
         (Mark::UNKNOWN, Mark(7), "1> job 2:3 snap=false files=2:3 cached=[] through=2:3"),
     ] {
         let mut server = elected(Durable { last_mark: ours, ..durable(z(2, 3), 2, 2) }, 500);
-        let past = Past {
+        let past = HistorySummary {
             was_member: true,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark },
-            ..Past::default()
+            ..HistorySummary::default()
         };
         let info = LearnerInfo {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: Some(past),
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1087,7 +1088,7 @@ fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
     let mut server = established(500);
     server.give(Input::LinkUp { link: LinkId(2) });
     let mut ours = info(PacketKind::FOLLOWERINFO, 2, 2);
-    let described = LearnerInfo { is_ours: true, ..LearnerInfo::decode(ours.data.as_deref()) };
+    let described = LearnerInfo { is_oxkeeper: true, ..LearnerInfo::decode(ours.data.as_deref()) };
     ours.data = Some(described.encode());
     server.from(2, ours);
     server.from(2, ack_epoch(z(2, 3), 2));
@@ -1147,19 +1148,19 @@ fn learners_that_cannot_be_led_are_dropped() {
         sid: Some(2),
         protocol_version: PROTOCOL_VERSION,
         config_version: Some(1),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     let old_protocol = LearnerInfo {
         sid: Some(2),
         protocol_version: 1,
         config_version: Some(0),
-        is_ours: false,
+        is_oxkeeper: false,
         past: None,
-        takes_leases: false,
-        takes_probes: false,
+        supports_leases: false,
+        supports_probes: false,
     };
     let cases: [(&str, Vec<Packet>); 5] = [
         (
@@ -1223,10 +1224,10 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
             sid: Some(sid),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         Packet::with_data(PacketKind::FOLLOWERINFO, z(6, 0), info.encode())
     };
@@ -1234,11 +1235,11 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
         server.give(Input::LinkUp { link: LinkId(2) });
         server.from(2, packet)
     };
-    let member = Past {
+    let member = HistorySummary {
         was_member: true,
         current: 2,
         last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
-        ..Past::default()
+        ..HistorySummary::default()
     };
     // A server with an unknown or later history deposes no leader (`stranger-deposes-nobody`).
     let mut server = established(500);
@@ -1255,7 +1256,7 @@ fn a_member_that_has_promised_a_later_epoch_is_worth_an_election() {
     );
     let mut server = established(500);
     assert_eq!(
-        comes(&mut server, promised(2, Some(Past { current: 6, ..member }))),
+        comes(&mut server, promised(2, Some(HistorySummary { current: 6, ..member }))),
         ["2> LEADERINFO 3:0 15 bytes"]
     );
     let mut server = established(500);
@@ -1353,7 +1354,7 @@ fn a_new_server_waits_for_voters_that_may_have_more() {
     assert_eq!(server.sleep(), ["ACKEPOCH 0:0 -1"], "it does not say");
     // A restored leader has not been part of one, and an established leader needs no promise.
     let says = |was_member, is_established| {
-        let (answer, keeper_features) = (Answer::Unknown, Features::NONE);
+        let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
         leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
     };
     let mut server = newcomer((z(2, 3), 2));
@@ -1378,20 +1379,20 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     let new = Durable { standing: Standing::New, ..durable(z(2, 3), 2, 2) };
     for (was_member, established) in [(false, true), (true, false)] {
         let mut server = elected(new.clone(), 500);
-        let past = Past {
+        let past = HistorySummary {
             was_member,
             current: 2,
             last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
-            ..Past::default()
+            ..HistorySummary::default()
         };
         let info = LearnerInfo {
             sid: Some(1),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: Some(past),
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(1) });
         server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, z(2, 0), info.encode()));
@@ -1422,7 +1423,7 @@ fn a_learner_keeps_what_is_committed() {
     let lacks = LeaderInfo {
         was_member: true,
         is_established: true,
-        answer: Answer::Lacks,
+        answer: HistoryMatch::Lacks,
         keeper_features: Features::NONE,
     };
     assert_eq!(server.hears(leader_says(5, lacks)), stays_out);
@@ -1491,7 +1492,7 @@ fn a_refused_truncation_forgets_no_proposal() {
     server.give(Input::LinkDown { link: server.dialled });
     assert_eq!(returns(&mut server), ["ACKEPOCH 5:1 -1"]);
     assert_eq!(server.hears_plain(PacketKind::TRUNC, z(2, 3)), ["truncate 2:3"]);
-    assert_eq!(server.give(Input::CutRefused), ["resume", "close", "dial 3"]);
+    assert_eq!(server.give(Input::TruncateRefused), ["resume", "close", "dial 3"]);
     let link = server.dialled;
     server.link_up();
     server.give(Input::LinkDown { link });
@@ -1541,8 +1542,8 @@ fn a_leader_without_a_quorum_gives_up() {
 
 #[test]
 fn a_leader_that_waits_in_vain_gives_up_when_its_voter_looks_again() {
-    let impatient = |patience_ms| {
-        let options = PeerOptions { epoch_patience_ms: patience_ms, ..PeerOptions::new(Sid(3)) };
+    let impatient = |timeout_ms| {
+        let options = PeerOptions { epoch_timeout_ms: timeout_ms, ..PeerOptions::new(Sid(3)) };
         let mut server = Server::member_with(&three(), durable(z(2, 3), 2, 2), options);
         server.wants();
         server.notification(1, PeerState::Looking, 3, z(2, 3), 2);
@@ -1755,7 +1756,7 @@ fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them(
         };
         let mut server = learner_with(durable(z(2, 3), 2, 2), options);
         server.hears(of_leader.map_or(leader_info(5), |keeper_features| {
-            let (was_member, is_established, answer) = (true, true, Answer::Unknown);
+            let (was_member, is_established, answer) = (true, true, HistoryMatch::Unknown);
             leader_says(5, LeaderInfo { was_member, is_established, answer, keeper_features })
         }));
         server.done();
@@ -1767,7 +1768,8 @@ fn an_observer_master_offers_keepers_writes_only_if_it_and_its_leader_know_them(
 
         let of_java = info(PacketKind::OBSERVERINFO, 9, 2);
         let mut of_ours = LearnerInfo::decode(of_java.data.as_deref());
-        (of_ours.sid, of_ours.is_ours, of_ours.past) = (Some(8), true, Some(Past::default()));
+        (of_ours.sid, of_ours.is_oxkeeper, of_ours.past) =
+            (Some(8), true, Some(HistorySummary::default()));
         let of_ours = Packet { data: Some(of_ours.encode()), ..of_java.clone() };
         for (link, hello, bytes) in [(7, of_java, 4), (8, of_ours, 15 + u8::from(offered == all))] {
             server.give(Input::LinkUp { link: LinkId(link) });
@@ -1972,10 +1974,10 @@ fn a_server_outside_the_configuration_is_known_when_it_returns() {
             sid: Some(sid),
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(0),
-            is_ours: true,
+            is_oxkeeper: true,
             past: None,
-            takes_leases: false,
-            takes_probes: false,
+            supports_leases: false,
+            supports_probes: false,
         };
         server.give(Input::LinkUp { link: LinkId(link) });
         server.from(link, Packet::with_data(PacketKind::FOLLOWERINFO, z(3, 0), info.encode()));

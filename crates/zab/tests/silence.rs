@@ -4,10 +4,11 @@
 use bytes::Bytes;
 #[cfg(debug_assertions)]
 use oxkeeper_proto::mutant::{self, Mutant};
-use oxkeeper_zab::packet::{Heartbeat, LearnerInfo};
+use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
 use oxkeeper_zab::{
-    Beat, ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LinkId, Member,
-    Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid, encode_notification,
+    ClientEvent, Config, Departure, DiskStep, Durable, ElectionCause, Input, LeaseMessage, LinkId,
+    Member, Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
+    encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -116,14 +117,14 @@ impl World {
 
     /// Exchanges the heartbeats and probes of the election connections.
     fn beat(&self) {
-        let deliver = |from: usize, beat: Beat| {
+        let deliver = |from: usize, beat: LeaseMessage| {
             let to = beat.to().0 as usize - 1;
             let arrives = !self.is_muted(from, to) && !self.asleep.contains(&to);
             let sender = Sid(from as i64 + 1);
-            Some((to, arrives.then(|| self.peers[to].vitals().hear(self.now_ms, sender, beat))??))
+            Some((to, arrives.then(|| self.peers[to].leases().hear(self.now_ms, sender, beat))??))
         };
         for at in (0..3).filter(|at| !self.asleep.contains(at)) {
-            for beat in self.peers[at].vitals().tick(self.now_ms) {
+            for beat in self.peers[at].leases().tick(self.now_ms) {
                 deliver(at, beat).and_then(|(from, answer)| deliver(from, answer));
             }
         }
@@ -188,11 +189,11 @@ impl World {
                 }
                 if self.old == Some(at) && packet.kind == PacketKind::FOLLOWERINFO {
                     let info = LearnerInfo::decode(packet.data.as_deref());
-                    packet.data = Some(LearnerInfo { takes_probes: false, ..info }.encode());
+                    packet.data = Some(LearnerInfo { supports_probes: false, ..info }.encode());
                 }
                 if self.dies_when_named && packet.kind == PacketKind::PING {
                     let named =
-                        Heartbeat::decode(packet.data.as_deref()).and_then(|it| it.successor);
+                        LeaderFlags::decode(packet.data.as_deref()).and_then(|it| it.successor);
                     self.asleep.extend(named.map(|sid| sid.0 as usize - 1));
                 }
                 self.send(at, to, Input::Packet { link, packet });

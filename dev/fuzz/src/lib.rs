@@ -3,7 +3,7 @@
 
 #![forbid(unsafe_code)]
 
-mod keeper;
+mod clickhouse;
 mod reload_state;
 mod replies;
 mod security;
@@ -26,16 +26,17 @@ use oxkeeper_proto::records::{
 use oxkeeper_proto::txn::{self, LoggedTxn};
 use oxkeeper_proto::{Reader, Record, SessionId, Zxid, java_string};
 use oxkeeper_replica::apply::{Commit, apply};
+use oxkeeper_replica::clickhouse::Dialect;
 use oxkeeper_replica::core::{Core, CoreOptions, Input, LocalSessions, Output};
 use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::FrontShared;
-use oxkeeper_replica::keeper::Dialect;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
 use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use oxkeeper_zab::{
-    Beat, Candidate, Config, Election, ElectionOptions, ElectionOutput, Notification, Opening, Sid,
+    Candidate, Config, Election, ElectionOptions, ElectionOutput, InitialMessage, LeaseMessage,
+    Notification, Sid,
 };
 use peak_alloc::PeakAlloc;
 use std::sync::Arc;
@@ -190,10 +191,10 @@ pub fn config(bytes: &[u8]) {
 /// The election port: the first message of a connection, a notification with its configuration, and
 /// an election that receives it. The first byte selects the sender and the delay.
 pub fn election(bytes: &[u8]) {
-    let _ = within(bytes, 64, Opening::decode);
+    let _ = within(bytes, 64, InitialMessage::decode);
     let Some((control, message)) = bytes.split_first() else { return };
-    if let Some(beat) = Beat::decode(&[b"beat", message].concat()) {
-        assert_eq!(Beat::decode(&beat.encode()), Some(beat));
+    if let Some(beat) = LeaseMessage::decode(&[b"beat", message].concat()) {
+        assert_eq!(LeaseMessage::decode(&beat.encode()), Some(beat));
     }
     let read = within(message, 64, Notification::decode);
     if let Ok(Notification { config: Some(Ok(config)), .. }) = &read {
@@ -254,7 +255,7 @@ pub fn java_string(bytes: &[u8]) {
 /// Invariants: replies are whole frames, no connection gets more replies than it sent requests, and
 /// a second tree that applies the log is equal.
 pub fn client_frames(bytes: &[u8]) {
-    keeper::decode(bytes.get(3..).unwrap_or_default());
+    clickhouse::decode(bytes.get(3..).unwrap_or_default());
     let before = MEMORY.current_usage();
     let mut machine = Machine::new();
     MEMORY.reset_peak_usage();
@@ -376,8 +377,8 @@ impl Machine {
         let mut front =
             Front::new(0, shared.clone(), schemes.clone(), options, Arc::new(AtomicUsize::new(0)));
         let dialect = Arc::new(Dialect::new(true));
-        core.speak(dialect.clone());
-        front.speak(dialect);
+        core.set_dialect(dialect.clone());
+        front.set_dialect(dialect);
         Self {
             now,
             tree,
@@ -415,8 +416,8 @@ impl Machine {
                 self.finish_work();
             }
         }
-        if control & keeper::READS_FLAGS != 0 {
-            self.frame(at, &keeper::request_for_flags());
+        if control & clickhouse::READS_FLAGS != 0 {
+            self.frame(at, &clickhouse::request_for_flags());
             self.finish_work();
         }
         self.frame(at, frame);

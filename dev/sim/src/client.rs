@@ -3,7 +3,7 @@
 //! its frames, one at a time. Its xids go on over reconnects, so that session and cxid identify a
 //! write.
 
-pub mod keeper;
+pub mod clickhouse;
 mod workload;
 
 use crate::hearing::{Answer, Hearing, Read, Table};
@@ -23,7 +23,7 @@ const SESSION_TIMEOUT_MS: u64 = 4000;
 const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
 /// The client port of server 0; the others follow.
 const FIRST_PORT: u16 = 4001;
-const MOST_UNANSWERED: usize = 24;
+const MAX_UNANSWERED: usize = 24;
 /// The first byte of data that go on with the number of their request.
 pub const MARK: u8 = b'#';
 /// The bytes of a frame's length.
@@ -80,7 +80,7 @@ enum What {
     Acl,
     /// Not a read, but the request for a persistent watch.
     Stays(AddWatchMode),
-    /// A read whose reply [`keeper`] checks.
+    /// A read whose reply [`clickhouse`] checks.
     Keeper,
 }
 
@@ -122,7 +122,7 @@ pub struct Client {
     /// What it has read, and the events of its watches.
     pub hearing: Hearing,
     /// Set if it also speaks ClickHouse Keeper's dialect.
-    speaker: Option<keeper::Speaker>,
+    speaker: Option<clickhouse::Speaker>,
     /// Whether its server has no leader and serves reads only. What the client reads there is not
     /// compared with anything.
     is_reading: bool,
@@ -179,7 +179,7 @@ impl Client {
 
     /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
     pub fn in_run(self, seed: u64) -> Self {
-        Self { speaker: keeper::Speaker::draw(seed, self.index), ..self }
+        Self { speaker: clickhouse::Speaker::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.
@@ -275,7 +275,7 @@ impl Client {
         self.readable
             && !self.is_done
             && self.closing.is_none()
-            && self.unanswered.len() < MOST_UNANSWERED
+            && self.unanswered.len() < MAX_UNANSWERED
     }
 
     /// Returns whether a request has no answer yet.

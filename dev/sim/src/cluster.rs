@@ -50,7 +50,7 @@ use crate::reactors::Seen;
 use crate::told::{Pace, Told};
 use crate::trace::trace;
 use bytes::Bytes;
-use oxkeeper_ledger::{Arrival, LinkReader, Means, Served, synchronise_within};
+use oxkeeper_ledger::{Arrival, LinkReader, Served, SyncResources, synchronise_within};
 use oxkeeper_proto::lineage::Standing;
 use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
@@ -62,7 +62,8 @@ use oxkeeper_store::disk::{Disk as _, OpenMode, read_without_trailing_hole};
 use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{DiskRef, OpenOptions};
 use oxkeeper_zab::{
-    Beat, Config, HostPort, LearnerPort, LinkId, MemberRole, Packet, Role, Sid, SyncPlan, lease,
+    Config, HostPort, LearnerPort, LeaseMessage, LinkId, MemberRole, Packet, Role, Sid, SyncPlan,
+    lease,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -70,8 +71,8 @@ use std::sync::{Arc, Mutex};
 
 const CLIENTS: usize = 6;
 /// The longest packet that is accepted.
-const LONGEST: usize = 4 << 20;
-const MOST_FAILED_STARTS: usize = 40;
+const MAX_PACKET_BYTES: usize = 4 << 20;
+const MAX_FAILED_STARTS: usize = 40;
 
 /// A run of the simulator.
 #[derive(Clone, Debug)]
@@ -271,7 +272,7 @@ pub struct Cluster {
     election: BTreeMap<(usize, usize), InTransit<Bytes>>,
     held_back: BTreeMap<(usize, usize), Bytes>,
     /// The beats in transit, by receiver and sender.
-    beats: BTreeMap<(usize, usize), InTransit<Beat>>,
+    beats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
     /// The election connections carry no beats, although the links work.
     are_beats_lost: bool,
     physics: Physics,
@@ -716,7 +717,7 @@ impl Cluster {
             }
             self.report.fed += usize::from(
                 matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
-                    && self.is_fed(host),
+                    && self.uses_observer_master(host),
             );
             self.oracle.event(host, event);
         }

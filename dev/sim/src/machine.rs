@@ -42,7 +42,7 @@ pub enum Death {
     /// The directory could not be opened, or the first snapshot not be written.
     Start(#[allow(dead_code, reason = "for the eye")] String),
     /// The directory is damaged.
-    Damaged(String),
+    Corrupt(String),
     /// The log is in doubt.
     Log(#[allow(dead_code, reason = "for the eye")] String),
 }
@@ -94,7 +94,7 @@ pub fn open_to(
     let opened =
         oxkeeper_ledger::open(disk, &layout::directories(&**disk), options, tree_options())
             .map_err(|error| match error {
-                OpenError::Damaged(damaged) => Death::Damaged(damaged.to_string()),
+                OpenError::Corrupt(damaged) => Death::Corrupt(damaged.to_string()),
                 other => Death::Start(other.to_string()),
             })?;
     let mut tree = match opened.snapshot {
@@ -190,7 +190,7 @@ pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
 pub fn draw_slices(seed: u64) -> Slices {
     let mut random = Random::new(seed ^ 0x0051_1ce5);
     if !random.one_in(4) {
-        return Slices::USUAL;
+        return Slices::DEFAULT;
     }
     let mut draw = |least, most| (least + random.below(most - least + 1)) as usize;
     Slices { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }

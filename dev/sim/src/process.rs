@@ -97,8 +97,8 @@ impl Process {
     }
 
     /// Switches ClickHouse Keeper's dialect on or off.
-    pub fn speak(&mut self, is_enabled: bool) {
-        self.reactors.speak(&mut self.core, is_enabled);
+    pub fn set_dialect(&mut self, is_enabled: bool) {
+        self.reactors.set_dialect(&mut self.core, is_enabled);
     }
 
     /// The committed tree.
@@ -216,7 +216,7 @@ impl Process {
 
     /// Notes that a full disk has space again.
     pub fn space_is_back(&mut self, now: Now) {
-        self.handle(now, vec![Input::SpaceIsBack]);
+        self.handle(now, vec![Input::DiskSpaceAvailable]);
     }
 
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.

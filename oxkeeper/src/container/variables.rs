@@ -1,7 +1,7 @@
 //! Derives zoo.cfg and the server id from the `ZOO_*` variables of the official `zookeeper` image
 //! and of Bitnami's image.
 
-use super::{Variable, protection};
+use super::{Variable, security_settings};
 
 /// Options, the variables that set them, and the default; none if it is that of the server. The
 /// official image's variables are last, since the image itself sets them.
@@ -72,14 +72,14 @@ pub fn any_option(name: &str, value: &str) -> Option<String> {
 
 /// Whether a variable looks like one for this image, or is one of Confluent's, and is not read.
 /// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
-pub fn is_unread(name: &str) -> bool {
+pub fn is_unsupported(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHERS.contains(&name)
-            || protection::VARIABLES.contains(&name)
+            || security_settings::VARIABLES.contains(&name)
             || OPTIONS.iter().any(|(_, names, _)| names.contains(&name))
     };
     let is_read = is_known(name)
-        || name.strip_suffix(super::OF_FILE).is_some_and(is_known)
+        || name.strip_suffix(super::FILE_SUFFIX).is_some_and(is_known)
         || name.starts_with(ANY_OPTION);
     let is_meant =
         name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_") || name == "KAFKA_OPTS";
@@ -113,7 +113,7 @@ pub fn configuration(variable: Variable<'_>, further: impl Iterator<Item = Strin
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
-    lines.extend(protection::lines(variable));
+    lines.extend(security_settings::lines(variable));
     // The last value of a key wins.
     lines.extend(further);
     lines.extend(
@@ -238,7 +238,7 @@ pub mod tests {
             ("ZOO_SERVICE_HOST", false),
             ("ZOO_PORT_2181_TCP", false),
         ] {
-            assert_eq!(is_unread(name), expected, "{name}");
+            assert_eq!(is_unsupported(name), expected, "{name}");
         }
     }
 

@@ -3,12 +3,13 @@
 //! the logs and snapshots.
 
 mod json;
-mod place;
+mod location;
 mod text;
 
 use crate::calendar::Local;
 use crate::{output, when};
 use clap::ArgMatches;
+use location::Location;
 use oxkeeper_cli::export;
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
@@ -18,7 +19,6 @@ use oxkeeper_history::{
     Scope,
 };
 use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
-use place::Place;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 
@@ -48,7 +48,7 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     path::validate(path).map_err(|error| {
         Failure::usage(format!("Invalid znode path {}: {error}", text::one_line(path)))
     })?;
-    let place = Place::find(matches)?;
+    let place = Location::find(matches)?;
     let progress = &Progress::bytes("Searching");
     let proceed = || {
         // The budget is asked after each MiB.
@@ -59,21 +59,21 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     let history = History::open(&place.source, budget).map_err(|e| place.failure(&e))?;
     place.check_label(&history)?;
     let first = history.beginning().map_err(|error| place.failure(&error))?;
-    let question = Question { matches, path, place, history, first, local: Local::new(), progress };
+    let question = Search { matches, path, place, history, first, local: Local::new(), progress };
     if matches.get_flag("export") { question.export() } else { question.list() }
 }
 
-struct Question<'a> {
+struct Search<'a> {
     matches: &'a ArgMatches,
     path: &'a str,
-    place: Place,
+    place: Location,
     history: History<'a>,
     first: Option<Moment>,
     local: Local,
     progress: &'a Progress,
 }
 
-impl Question<'_> {
+impl Search<'_> {
     fn when(&self, option: &str) -> Result<Option<Bound>, Failure> {
         let Some(given) = self.matches.get_one::<String>(option) else { return Ok(None) };
         // An unreadable log is reported by the search itself.
@@ -138,7 +138,7 @@ impl Question<'_> {
         let searched = self.history.search(query, |entry| {
             match &entry {
                 Entry::Event(event) => (events, newest) = (events + 1, Some(event.zxid)),
-                Entry::Gap(gap @ Gap { cause: Cause::Damaged { .. }, .. }) => {
+                Entry::Gap(gap @ Gap { cause: Cause::Corrupt { .. }, .. }) => {
                     damage.get_or_insert_with(|| gap.to_string());
                 }
                 Entry::Gap(_) | Entry::Note(_) => {}
@@ -174,7 +174,7 @@ impl Question<'_> {
             remarks
                 .push("--since is earlier than the oldest transaction in these files.".to_owned());
         }
-        remarks.extend(newest.and_then(|zxid| self.doubt(zxid)));
+        remarks.extend(newest.and_then(|zxid| self.uncommitted_warning(zxid)));
         let unread = self.history.unread_notes().iter();
         remarks.extend(unread.map(|why| format!("Cannot read the session records in {why}.")));
         for remark in remarks.into_iter().chain(self.place.hints(&self.history)) {
@@ -196,7 +196,7 @@ impl Question<'_> {
     }
 
     /// Returns a warning if a transaction may still be truncated.
-    fn doubt(&self, zxid: Zxid) -> Option<String> {
+    fn uncommitted_warning(&self, zxid: Zxid) -> Option<String> {
         (!self.history.is_committed(zxid)).then(|| {
             format!(
                 "Cannot confirm from these files that zxid {zxid} was committed. If this server \
@@ -273,7 +273,9 @@ impl Question<'_> {
                  missing. Compare with another server or a backup."
             )
         }));
-        remarks.extend(self.doubt(past.zxid).into_iter().chain(self.place.hints(&self.history)));
+        remarks.extend(
+            self.uncommitted_warning(past.zxid).into_iter().chain(self.place.hints(&self.history)),
+        );
         for remark in remarks {
             let line = if self.matches.get_flag("json") { json::remark(&remark) } else { remark };
             // Without standard error there is no way to report anything.

@@ -9,27 +9,27 @@
 //! gets about one. Remaining work waits for the next turn, behind the other connections.
 
 mod accepting;
-mod driving;
-mod leaving;
+mod direct_reply;
+mod event_loop;
+mod metrics;
 mod outputs;
 mod reading;
 mod ready;
-mod recording;
 mod reloading;
 mod sending;
-mod standing_in;
+mod shutdown;
 mod stopwatch;
 
-pub use driving::SharedReactor;
+pub use event_loop::SharedReactor;
 pub use reloading::Adopted;
 
 use crate::clients::client_port::{ClientPort, Next};
 use crate::clients::connection::{Accepted, Connection, Phase};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
-use crate::clients::logins::Step;
-use crate::clients::tasks::{Question, ReactorTask, Tasks};
-use crate::dispatch::dispatcher::{Dispatcher, TreeOfTurn};
+use crate::clients::sasl_pool::Step;
+use crate::clients::tasks::{FourLetterRequest, ReactorTask, Tasks};
+use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::WAKE;
 use crate::dispatch::services::Services;
 use crate::system::clock;
@@ -68,7 +68,7 @@ const SCRATCH_BYTES: usize = 256 << 10;
 const ACCEPTS_PER_TURN: usize = 256;
 const EVENTS_PER_TURN: usize = 1024;
 /// Limit on lingering connections, which no other limit counts.
-const MOST_LINGERING: usize = 256;
+const MAX_LINGERING: usize = 256;
 
 /// The client ports. Only the first reactor has any.
 #[derive(Default)]
@@ -89,7 +89,7 @@ impl Ports {
 /// Handles to the threads that do slow work for the reactors.
 #[derive(Clone)]
 pub struct Helpers {
-    pub words: Sender<Question>,
+    pub words: Sender<FourLetterRequest>,
     /// `None` if no port takes TLS.
     pub handshakes: Option<Arc<Handshakes>>,
     /// `None` if SASL steps never block.
@@ -120,8 +120,8 @@ pub struct Reactor {
     writers: Vec<(u32, u64)>,
     /// The last client that has used up a slice, and when.
     last_heavy: Option<(SessionId, SocketAddr, u64)>,
-    slow_gate: LogLimiter,
-    crowd_gate: LogLimiter,
+    slow_log_limiter: LogLimiter,
+    overload_log_limiter: LogLimiter,
     deadlines: Deadlines,
     /// When the front wants to be called, see [`Front::next_timer_ms`].
     front_timer_ms: Option<u64>,
@@ -176,8 +176,8 @@ impl Reactor {
             stopwatch: Stopwatch::default(),
             writers: Vec::new(),
             last_heavy: None,
-            slow_gate: LogLimiter::default(),
-            crowd_gate: LogLimiter::default(),
+            slow_log_limiter: LogLimiter::default(),
+            overload_log_limiter: LogLimiter::default(),
             deadlines: Deadlines::default(),
             front_timer_ms: None,
             lingering: VecDeque::new(),
@@ -211,7 +211,7 @@ impl Reactor {
         front: &mut Front,
         events: &Events,
         mut has_mail: bool,
-        tree: TreeOfTurn<'_>,
+        tree: LazyTreeGuard<'_>,
     ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
@@ -255,7 +255,7 @@ impl Reactor {
         // After a full batch of events, a client that has sent something may still be waiting for
         // its event.
         if count < EVENTS_PER_TURN {
-            self.close_silent(now, front);
+            self.close_idle(now, front);
         }
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
@@ -316,8 +316,8 @@ impl Reactor {
     /// Submits this turn's writes to the core, and blocking SASL steps to their thread pool.
     #[inline(always)]
     fn submit(&mut self, now: Now, front: &mut Front) {
-        if !front.login_steps().is_empty() {
-            for step in front.login_steps().drain(..) {
+        if !front.sasl_steps().is_empty() {
+            for step in front.sasl_steps().drain(..) {
                 if let Some(logins) = &self.helpers.logins {
                     // Cannot fail: the pool outlives the reactors.
                     let _ = logins.send(Step { reactor: self.index, step });
@@ -357,7 +357,7 @@ impl Reactor {
         for task in tasks.drain(..) {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
-                ReactorTask::Login(step) => front.finish_login_step(step, &mut self.outputs),
+                ReactorTask::Login(step) => front.finish_sasl_step(step, &mut self.outputs),
                 ReactorTask::Reload(step, report) => {
                     // The reload may have given up waiting.
                     let _ = report.send(self.take_reload_step(front, step));
@@ -388,7 +388,7 @@ impl Reactor {
     /// Closes idle connections by ZooKeeper's rule: nothing was read or written for the session
     /// timeout. `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a
     /// session, and the time that a closing connection may go without sending.
-    fn close_silent(&mut self, now: Now, front: &mut Front) {
+    fn close_idle(&mut self, now: Now, front: &mut Front) {
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
             return;
@@ -398,7 +398,7 @@ impl Reactor {
             let active_ms = connection.times.active_ms.max(self.delayed_ms);
             let end_ms = match connection.phase {
                 Phase::Handshake
-                | Phase::Word
+                | Phase::FourLetterCommand
                 | Phase::Answer
                 | Phase::Closing
                 | Phase::Lingering => active_ms + limit_ms,

@@ -6,13 +6,13 @@ use crate::clients::deadlines::ConnectionId;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use oxkeeper_monitor::four_letter::Command;
 use oxkeeper_net::Queue;
-use oxkeeper_replica::front::LoginStep;
+use oxkeeper_replica::front::SaslStep;
 use std::net::SocketAddr;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
 /// Limit on tasks that wait for a reactor.
-const MOST_TASKS: usize = 1 << 16;
+const MAX_TASKS: usize = 1 << 16;
 
 /// A task that another thread gives to a reactor.
 pub enum ReactorTask {
@@ -26,7 +26,7 @@ pub enum ReactorTask {
         unsent: UnsentAnswer,
     },
     /// Answers a client after a step of its SASL exchange.
-    Login(LoginStep),
+    Login(SaslStep),
     /// Performs a reload step, and reports the work that is still in progress.
     Reload(ReloadStep, Sender<Unfinished>),
 }
@@ -68,12 +68,12 @@ impl Unfinished {
 pub type Tasks = Arc<[Arc<Queue<ReactorTask>>]>;
 
 pub fn queues(reactors: &[ReactorHandle]) -> Tasks {
-    reactors.iter().map(|reactor| Queue::new(MOST_TASKS, reactor.wakeup.clone())).collect()
+    reactors.iter().map(|reactor| Queue::new(MAX_TASKS, reactor.wakeup.clone())).collect()
 }
 
 /// A four-letter command from a connection.
 #[derive(Clone, Debug)]
-pub struct Question {
+pub struct FourLetterRequest {
     pub reactor: usize,
     pub connection: ConnectionId,
     pub command: Command,

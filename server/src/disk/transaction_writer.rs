@@ -20,7 +20,7 @@ use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{error, info, warn};
 use oxkeeper_config::dynamic::DynamicFiles;
-use oxkeeper_ledger::{Ledger, Stepped};
+use oxkeeper_ledger::{Ledger, StepOutcome};
 use oxkeeper_monitor::metrics::{Batch, Counter, Lasting, Recorder, Stage, Summary};
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
@@ -36,9 +36,9 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
 /// Retry interval while the disk is full.
-const TRIAL_INTERVAL: Duration = Duration::from_millis(250);
+const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Free space required before writes resume. With less, the disk would soon be full again.
-const LEAST_ROOM_BYTES: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
@@ -48,7 +48,7 @@ const REPORTED_TXNS: i64 = 16;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
 /// writing theirs at the same time.
-struct SnapshotPace {
+struct SnapshotSchedule {
     txns: u64,
     /// Transactions since the snapshot that is being written became due.
     skipped_txns: u64,
@@ -64,7 +64,7 @@ struct SnapshotPace {
     rollback: RollbackSnapshot,
 }
 
-impl SnapshotPace {
+impl SnapshotSchedule {
     fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
         let half = u64::from(snap_count / 2).max(1);
         self.txns_due = half + self.random() % half;
@@ -121,7 +121,7 @@ pub struct TransactionWriter {
     pub wakeup: Arc<Wakeup>,
     pub recorder: Recorder,
     pub snapshots: SnapshotRequests,
-    /// Sends preallocation jobs to [`prepare_space`].
+    /// Sends preallocation jobs to [`preallocate`].
     pub zeros: SyncSender<ZeroAhead>,
     pub seed: u64,
     pub replayed: Replayed,
@@ -185,7 +185,7 @@ impl TransactionWriter {
         }
     }
 
-    fn begin_pace(&mut self) -> SnapshotPace {
+    fn begin_pace(&mut self) -> SnapshotSchedule {
         let replayed = Backlog::from(self.replayed);
         // A standalone server has already started a snapshot that covers them.
         let (Backlog { txns, bytes }, covered) = match self.dispatcher.links {
@@ -194,7 +194,7 @@ impl TransactionWriter {
         };
         let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let config = &self.dispatcher.services.config;
-        let mut pace = SnapshotPace {
+        let mut pace = SnapshotSchedule {
             txns,
             skipped_txns: 0,
             bytes_at_last,
@@ -210,7 +210,7 @@ impl TransactionWriter {
     }
 
     /// Appends these transactions, fsyncs once, and reports them as durable.
-    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotPace) {
+    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotSchedule) {
         if entries.is_empty() || self.ledger.is_refusing() {
             return entries.clear();
         }
@@ -288,12 +288,12 @@ impl TransactionWriter {
                         "No space left for the transaction log: this server acknowledges no \
                          proposals until disk space is freed"
                     );
-                    self.tell_health(Space::None);
+                    self.report_disk_space(Space::None);
                     let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
-                    if self.wait_for_space(bytes as u64 + LEAST_ROOM_BYTES) == Space::None {
+                    if self.wait_for_space(bytes as u64 + MIN_FREE_BYTES) == Space::None {
                         return Appended::No;
                     }
-                    self.tell_health(Space::Free);
+                    self.report_disk_space(Space::Free);
                     info!("Disk space for the transaction log is available again");
                 }
                 Err(AppendError::NoSpace) => {
@@ -303,12 +303,12 @@ impl TransactionWriter {
                         "No space left for the transaction log: writes are refused until disk \
                          space is freed"
                     );
-                    self.tell_health(Space::None);
+                    self.report_disk_space(Space::None);
                     self.dispatcher.refuse_log(entries[0].zxid);
-                    if self.wait_for_space(LEAST_ROOM_BYTES) == Space::Free {
+                    if self.wait_for_space(MIN_FREE_BYTES) == Space::Free {
                         self.dispatcher
-                            .handle(self.dispatcher.services.now(), [Input::SpaceIsBack]);
-                        self.tell_health(Space::Free);
+                            .handle(self.dispatcher.services.now(), [Input::DiskSpaceAvailable]);
+                        self.report_disk_space(Space::Free);
                     }
                     return Appended::No;
                 }
@@ -386,15 +386,15 @@ impl TransactionWriter {
         }
         let applied = dispatcher.tree().last_zxid();
         match self.ledger.step(step, received, applied) {
-            Ok(Stepped::Unchanged) => {}
-            Ok(Stepped::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(Stepped::Adopted(through)) => {
+            Ok(StepOutcome::Unchanged) => {}
+            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
+            Ok(StepOutcome::Adopted(through)) => {
                 dispatcher.tree_for_writing().expect_digest_at(through, None)
             }
-            Ok(Stepped::CutRefused) => {
-                dispatcher.handle(dispatcher.services.now(), [Input::CutRefused])
+            Ok(StepOutcome::TruncateRefused) => {
+                dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])
             }
-            Ok(Stepped::SnapshotRefused(reason)) => {
+            Ok(StepOutcome::SnapshotRefused(reason)) => {
                 error!("Sync with the leader aborted, local data unchanged: {reason}");
                 let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
                 dispatcher
@@ -433,7 +433,7 @@ impl TransactionWriter {
         drop(old);
     }
 
-    fn snapshot_if_due(&mut self, pace: &mut SnapshotPace) {
+    fn snapshot_if_due(&mut self, pace: &mut SnapshotSchedule) {
         let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
         // A joining member's tree may hold transactions that were never committed.
         if !self.dispatcher.services.status.get().is_serving() {
@@ -459,7 +459,7 @@ impl TransactionWriter {
             warn!("Too busy to snap, skipping");
             if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
                 pace.skipped_txns = 0;
-                self.snapshots.hurry();
+                self.snapshots.raise_urgency();
             }
             return;
         }
@@ -473,7 +473,7 @@ impl TransactionWriter {
     /// Blocks until `bytes` are free for the log, or the server stops.
     fn wait_for_space(&mut self, bytes: u64) -> Space {
         while !self.dispatcher.services.is_stopping() {
-            std::thread::sleep(TRIAL_INTERVAL);
+            std::thread::sleep(DISK_FULL_RETRY_INTERVAL);
             // Removed logs take space until they are closed. Without a quorum the periodic check
             // cannot replace them, because it would have to pause this thread.
             if self.roll_if_requested() && !self.dispatcher.services.status.get().is_serving() {
@@ -486,7 +486,7 @@ impl TransactionWriter {
         Space::None
     }
 
-    fn tell_health(&self, space: Space) {
+    fn report_disk_space(&self, space: Space) {
         let services = &self.dispatcher.services;
         services.health.disk_is_full(space != Space::Free, services.now().mono_ms);
     }
@@ -506,7 +506,7 @@ enum Space {
 }
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
-pub fn prepare_space(work: Receiver<ZeroAhead>) {
+pub fn preallocate(work: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
     for work in work {

@@ -10,18 +10,18 @@
 mod effects;
 
 use crate::dispatch::ensemble_metrics::{AckClock, CommitRound};
-use crate::dispatch::hearing::Hearing;
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::dispatch::recording::{
-    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
-};
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
+use crate::dispatch::watermarks::InputWatermarks;
+use crate::dispatch::write_metrics::{
+    ApplyMeter, ApplyRecorder, BatchTimes, PreparationRecorder, TIMED_INPUTS,
+};
 use crate::peers::Host;
 use crate::peers::links::Links;
 use crate::system::clock;
-use crate::system::holds::{self, Lock, Timed};
+use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_without_tree, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
@@ -46,14 +46,14 @@ use std::sync::{
 use std::thread::Thread;
 
 /// Sets of reactors are stored as `u64` bit masks.
-pub const MOST_REACTORS: usize = 64;
+pub const MAX_REACTORS: usize = 64;
 /// Bytes from the leader that may wait for this learner's disk.
-const LONGEST_UNWRITTEN_BYTES: usize = 32 << 20;
+const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
 /// would delay the next log fsync for longer than waking the reactors does.
 const MAX_DIRECT_REPLIES: u32 = 4;
 /// Work per acquisition of the core or tree lock, in znodes.
-const SLICE: usize = Slices::USUAL.slice;
+const SLICE: usize = Slices::DEFAULT.slice;
 
 pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 
@@ -72,7 +72,7 @@ pub struct Dispatcher {
     pub is_observing: AtomicBool,
     /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
     pub milestones: Mutex<Option<mpsc::Sender<()>>>,
-    pub hearing: Hearing,
+    pub watermarks: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
     /// Threads that wait to change the tree.
@@ -123,12 +123,12 @@ impl DerefMut for RecordedCore {
 
 /// A lazily acquired read lock on the tree for one reactor turn. All reactors contend for the
 /// lock's cache line, so a turn locks only once unless a writer is waiting.
-pub struct TreeOfTurn<'a> {
+pub struct LazyTreeGuard<'a> {
     dispatcher: &'a Dispatcher,
     guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
 }
 
-impl<'a> TreeOfTurn<'a> {
+impl<'a> LazyTreeGuard<'a> {
     pub fn new(dispatcher: &'a Dispatcher) -> Self {
         Self { dispatcher, guard: None }
     }
@@ -150,7 +150,7 @@ impl<'a> TreeOfTurn<'a> {
     }
 
     /// Unlocks the tree if a thread waits to change it.
-    pub fn let_writers_in(&mut self) {
+    pub fn yield_to_writers(&mut self) {
         if self.guard.is_some() && self.dispatcher.waiting_writers.load(Ordering::Relaxed) > 0 {
             self.release();
         }
@@ -166,10 +166,10 @@ impl Dispatcher {
         mut core: Core,
         tree: Tree,
     ) -> Arc<Self> {
-        holds::begin_if_asked();
+        lock_profile::begin_if_asked();
         let now_ms = clock::now_ms();
         core.set_heard_through(now_ms);
-        core.speak(services.dialect.clone());
+        core.set_dialect(services.dialect.clone());
         let one_of = services
             .config
             .ensemble
@@ -178,7 +178,7 @@ impl Dispatcher {
         let dispatcher = Arc::new(Self {
             committed_ms: AtomicU64::new(0),
             acks: AckClock::new(one_of),
-            hearing: Hearing::new(reactors.len(), links.is_some(), now_ms),
+            watermarks: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
             waiters: Waiters::default(),
             ticker: OnceLock::new(),
             core: Mutex::new(RecordedCore {
@@ -254,9 +254,9 @@ impl Dispatcher {
 
     /// Yields to threads that are waiting for the core or the tree. Call it between slices of work,
     /// with no lock held.
-    pub fn let_others_in(&self) {
+    pub fn yield_to_waiters(&self) {
         assert_without_tree();
-        self.waiters.let_in();
+        self.waiters.yield_to_waiters();
     }
 
     /// Registers the current thread to be unparked when the core has deferred work. It must then
@@ -289,7 +289,7 @@ impl Dispatcher {
     pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs = inputs.into_iter();
         while self.handle_slice(now, &mut inputs) {
-            self.let_others_in();
+            self.yield_to_waiters();
         }
     }
 
@@ -393,7 +393,7 @@ impl Dispatcher {
     /// Applies the committed transactions, and passes replies and events to the fronts.
     fn apply(&self, mut now: Now, is_reactor: bool) {
         while self.apply_slice(now, is_reactor) {
-            self.let_others_in();
+            self.yield_to_waiters();
             now = clock::later(now);
         }
     }
@@ -421,7 +421,7 @@ impl Dispatcher {
             recorder,
             paths,
             written,
-            ways: (0, 0),
+            delays: (0, 0),
             now_ms: now.wall_ms,
             replayed_through: services.health.replayed_through(),
             latency: match status {
@@ -429,7 +429,7 @@ impl Dispatcher {
                 _ if status.leads_ensemble() => Some(Summary::QuorumAckLatency),
                 _ => Some(Summary::CommitPropagationLatency),
             },
-            shortest_way_ms: None,
+            min_delay_ms: None,
             deleted_ephemerals: services.audit.is_some().then(Vec::new),
         };
         let effects = apply(
@@ -441,9 +441,8 @@ impl Dispatcher {
             &mut meter,
         );
         meter.finish();
-        let way_ms = meter
-            .shortest_way_ms
-            .filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
+        let way_ms =
+            meter.min_delay_ms.filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
         if let Some(round) = round {
             round.end(recorder, clock::now_ms());
         }
@@ -454,7 +453,7 @@ impl Dispatcher {
         drop(tree);
         commits.clear();
         if let Some(way_ms) = way_ms {
-            services.health.transaction_came(now.mono_ms, way_ms);
+            services.health.record_propagation_delay(now.mono_ms, way_ms);
         }
         services.note_paths(now, paths);
         drop(application);
@@ -601,7 +600,7 @@ impl Host for Dispatcher {
 
     fn next_timer_ms(&self) -> Option<u64> {
         // The `QuorumPeer` thread calls this once per iteration, before it polls.
-        self.hearing.peers_begin_round(clock::now_ms());
+        self.watermarks.peers_begin_round(clock::now_ms());
         self.core().next_timer_ms()
     }
 
@@ -616,7 +615,7 @@ impl Host for Dispatcher {
     /// Requests from learners need no such back-pressure: each client's outstanding requests are
     /// limited.
     fn is_log_behind(&self) -> bool {
-        self.unwritten_bytes.load(Ordering::Relaxed) > LONGEST_UNWRITTEN_BYTES
+        self.unwritten_bytes.load(Ordering::Relaxed) > MAX_UNWRITTEN_BYTES
     }
 
     fn move_client_port(&self, address: SocketAddr) {

@@ -8,7 +8,8 @@ mod progress;
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Health, Past, SyncFacts, assess,
+    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Health, HealthHistory, SyncFacts,
+    assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
@@ -19,27 +20,27 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-pub use limits::{LimitNotes, Resources};
+pub use limits::{LimitObservations, Resources};
 
 /// Number of recent leader changes to remember.
-const MOST_TERMS: usize = 16;
+const MAX_TERMS: usize = 16;
 /// Slow fsyncs at most this far apart count as one episode.
 const SYNCS_APART_MS: u64 = 60_000;
 /// Smallest wall clock jump to report. NTP adjustments are smaller.
-const LEAST_JUMP_MS: i64 = 5_000;
+const MIN_JUMP_MS: i64 = 5_000;
 /// Clock skew is estimated from the minimum propagation delay over one to two of these periods.
-const WAY_PERIOD_MS: u64 = 60_000;
+const SKEW_PERIOD_MS: u64 = 60_000;
 /// After this long without a packet from the leader or a commit, delayed transactions are expected.
 /// It is well below the threshold for reporting clock skew.
-const HOLD_UP_MS: u64 = 5_000;
+const STALL_MS: u64 = 5_000;
 /// Time for such delayed transactions to arrive.
 const BACKLOG_MS: u64 = 3_000;
 
 /// The health observations that the core does not track itself.
-pub struct HealthNotes {
+pub struct HealthObservations {
     pub started_ms: u64,
     pub awake: Awake,
-    pub limits: LimitNotes,
+    pub limits: LimitObservations,
     commits: Mutex<Commits>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
@@ -51,12 +52,12 @@ pub struct HealthNotes {
     leader_heard_ms: AtomicU64,
     /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
-    file_damage: Mutex<Option<FileDamage>>,
+    file_corruption: Mutex<Option<FileCorruption>>,
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
     clock: Mutex<ClockLog>,
-    past: Mutex<Past>,
+    past: Mutex<HealthHistory>,
     /// The configuration at the last check, with wildcard addresses replaced by known hosts.
     reached: Mutex<Option<Config>>,
 }
@@ -82,12 +83,12 @@ struct ClockLog {
     before_ms: Option<i64>,
 }
 
-impl HealthNotes {
+impl HealthObservations {
     pub fn new(now_ms: u64, is_serving: bool) -> Self {
         Self {
             started_ms: now_ms,
             awake: Awake::new(now_ms),
-            limits: LimitNotes::default(),
+            limits: LimitObservations::default(),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
             backlog_until_ms: AtomicU64::new(0),
@@ -100,7 +101,7 @@ impl HealthNotes {
             contacts: Mutex::default(),
             leader_heard_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
-            file_damage: Mutex::default(),
+            file_corruption: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
             clock: Mutex::default(),
@@ -141,12 +142,12 @@ impl HealthNotes {
         noted(&self.disk_full_since_ms)
     }
 
-    pub fn file_damage(&self) -> Option<FileDamage> {
-        unpoisoned(self.file_damage.lock()).clone()
+    pub fn file_corruption(&self) -> Option<FileCorruption> {
+        unpoisoned(self.file_corruption.lock()).clone()
     }
 
-    pub fn set_file_damage(&self, damage: FileDamage) {
-        *unpoisoned(self.file_damage.lock()) = Some(damage);
+    pub fn set_file_damage(&self, damage: FileCorruption) {
+        *unpoisoned(self.file_corruption.lock()) = Some(damage);
     }
 
     pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {
@@ -192,7 +193,7 @@ impl HealthNotes {
         let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
         self.replayed_through.store(through, Ordering::Relaxed);
         // The next leader has another clock.
-        unpoisoned(self.clock.lock()).forget_ways();
+        unpoisoned(self.clock.lock()).reset_delays();
         if is_serving {
             self.leader_found(peer.epoch(), peer.counts().last_cause, now_ms);
         }
@@ -204,7 +205,7 @@ impl HealthNotes {
         let mut service = unpoisoned(self.service.lock());
         let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
         if is_another && cause != ElectionCause::HandOver {
-            if service.terms_ms.len() >= MOST_TERMS {
+            if service.terms_ms.len() >= MAX_TERMS {
                 service.terms_ms.remove(0);
             }
             service.terms_ms.push(now_ms);
@@ -225,7 +226,7 @@ impl HealthNotes {
             peer.outstanding() > 0,
             core.oldest_in_flight_ms(),
         );
-        if peer.is_stalled() || since_ms.is_some_and(|since_ms| now_ms > since_ms + HOLD_UP_MS) {
+        if peer.is_stalled() || since_ms.is_some_and(|since_ms| now_ms > since_ms + STALL_MS) {
             self.expect_backlog(now_ms);
         }
         since_ms
@@ -244,7 +245,7 @@ impl HealthNotes {
                     // the packets of that time come first.
                     let before_ms = self.leader_heard_ms.load(Ordering::Relaxed);
                     self.leader_heard_ms.store(now_ms, Ordering::Relaxed);
-                    if now_ms > before_ms + HOLD_UP_MS && before_ms > 0 {
+                    if now_ms > before_ms + STALL_MS && before_ms > 0 {
                         self.expect_backlog(now_ms);
                     }
                 }
@@ -294,8 +295,8 @@ impl HealthNotes {
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
     /// backlog only increases it, so small and negative values are always valid samples.
-    pub fn transaction_came(&self, now_ms: u64, way_ms: i64) {
-        if way_ms > HOLD_UP_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
+    pub fn record_propagation_delay(&self, now_ms: u64, way_ms: i64) {
+        if way_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
         }
         let mut clock = unpoisoned(self.clock.lock());
@@ -306,14 +307,14 @@ impl HealthNotes {
 }
 
 impl ClockLog {
-    fn forget_ways(&mut self) {
+    fn reset_delays(&mut self) {
         (self.present_ms, self.before_ms) = (None, None);
     }
 
     fn turn(&mut self, now_ms: u64) {
         let age_ms = now_ms.saturating_sub(self.period_ms);
-        if age_ms >= WAY_PERIOD_MS {
-            let ended = self.present_ms.take().filter(|_| age_ms < 2 * WAY_PERIOD_MS);
+        if age_ms >= SKEW_PERIOD_MS {
+            let ended = self.present_ms.take().filter(|_| age_ms < 2 * SKEW_PERIOD_MS);
             (self.before_ms, self.period_ms) = (ended, now_ms);
         }
     }
@@ -325,10 +326,10 @@ impl ClockLog {
             .difference_ms
             .replace(difference_ms)
             .map_or(0, |before_ms| difference_ms - before_ms);
-        if jump_ms.abs() >= LEAST_JUMP_MS {
+        if jump_ms.abs() >= MIN_JUMP_MS {
             self.jump = Some((jump_ms, now.mono_ms));
             // These delays were measured before the jump.
-            self.forget_ways();
+            self.reset_delays();
         }
         ClockFacts {
             jump: self.jump,
@@ -365,22 +366,22 @@ mod tests {
 
     #[test]
     fn the_shortest_way_counts_for_one_to_two_periods() {
-        let monitor = HealthNotes::new(START.mono_ms, true);
+        let monitor = HealthObservations::new(START.mono_ms, true);
         let ahead = |ms| unpoisoned(monitor.clock.lock()).facts(later(ms, 0)).ahead_ms;
         assert_eq!(ahead(0), None);
-        monitor.transaction_came(START.mono_ms + 1, 700);
-        monitor.transaction_came(START.mono_ms + 2, -30);
-        monitor.transaction_came(START.mono_ms + 3, 500);
+        monitor.record_propagation_delay(START.mono_ms + 1, 700);
+        monitor.record_propagation_delay(START.mono_ms + 2, -30);
+        monitor.record_propagation_delay(START.mono_ms + 3, 500);
         assert_eq!(ahead(59_000), Some(-30));
         assert_eq!(ahead(61_000), Some(-30));
-        monitor.transaction_came(START.mono_ms + 62_000, 400);
+        monitor.record_propagation_delay(START.mono_ms + 62_000, 400);
         assert_eq!(ahead(122_000), Some(400));
         assert_eq!(ahead(400_000), None);
     }
 
     #[test]
     fn the_time_without_service_is_noted() {
-        let monitor = HealthNotes::new(1_000, false);
+        let monitor = HealthObservations::new(1_000, false);
         assert_eq!(monitor.service_changed(true, 1_500), Some(500));
         assert_eq!(monitor.service_changed(true, 1_600), None);
         assert_eq!(monitor.service_changed(false, 2_000), None);
@@ -391,7 +392,7 @@ mod tests {
     #[test]
     fn only_a_leader_that_replaces_a_failed_one_counts() {
         use ElectionCause::{HandOver, LinkLost, Silence, Start};
-        let monitor = HealthNotes::new(0, false);
+        let monitor = HealthObservations::new(0, false);
         let found = [(1, Start), (1, LinkLost), (2, HandOver), (3, Silence), (3, Silence)];
         for (at_ms, (epoch, cause)) in (0..).zip(found) {
             monitor.leader_found(epoch, cause, at_ms);
@@ -401,7 +402,7 @@ mod tests {
 
     #[test]
     fn transactions_that_were_held_up_are_no_samples() {
-        let monitor = HealthNotes::new(START.mono_ms, true);
+        let monitor = HealthObservations::new(START.mono_ms, true);
         let packet = oxkeeper_zab::Packet::new(oxkeeper_zab::PacketKind::PING, Zxid(1));
         let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
         for (at_ms, ahead_ms) in [(15_000, None), (17_000, None), (19_000, Some(15_000))] {
@@ -409,14 +410,14 @@ mod tests {
                 monitor.hear(START.mono_ms, &inputs);
             }
             monitor.hear(START.mono_ms + at_ms, &inputs);
-            monitor.transaction_came(START.mono_ms + at_ms, 15_000);
+            monitor.record_propagation_delay(START.mono_ms + at_ms, 15_000);
             assert_eq!(monitor.clock(later(at_ms, 0)).ahead_ms, ahead_ms);
         }
     }
 
     #[test]
     fn slow_syncs_belong_together_for_a_minute() {
-        let monitor = HealthNotes::new(0, true);
+        let monitor = HealthObservations::new(0, true);
         for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
             monitor.sync_begins(at_ms - 1);
             assert_eq!(noted(&monitor.sync_began_ms), Some(at_ms - 1));

@@ -1,7 +1,7 @@
 //! State that all threads share besides the core and the tree: configuration, status, metrics, logs
 //! and files.
 
-use crate::dispatch::health_notes::HealthNotes;
+use crate::dispatch::health_notes::HealthObservations;
 use crate::dispatch::log_work::LogGate;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
@@ -10,7 +10,7 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT;
 use oxkeeper_monitor::metrics::{BusyPaths, Exporter, Metrics};
-use oxkeeper_replica::keeper::Dialect;
+use oxkeeper_replica::clickhouse::Dialect;
 use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;
@@ -36,7 +36,7 @@ pub struct Services {
     pub earlier_connections_end_ms: Option<i64>,
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
-    pub health: HealthNotes,
+    pub health: HealthObservations,
     /// [`ServerConfig::former_member`] at the start: a health check must not wait for the disk.
     pub former_member: Option<i64>,
     /// Counted by the core and read by the fronts.
@@ -82,7 +82,7 @@ impl Services {
             earlier_connections_end_ms: None,
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
-            health: HealthNotes::new(now_ms, config.ensemble.is_none()),
+            health: HealthObservations::new(now_ms, config.ensemble.is_none()),
             former_member: config.former_member(),
             reports: Arc::default(),
             dialect: Arc::new(Dialect::new(config.clients.clickhouse_enabled)),

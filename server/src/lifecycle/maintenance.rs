@@ -8,7 +8,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_lag;
 use crate::lifecycle::trimming::Trimmer;
 use crate::operator::health::HealthWatch;
-use crate::system::pulse::Pulse;
+use crate::system::pause_detector::PauseDetector;
 use log::warn;
 use oxkeeper_config::ContainerReaping;
 use oxkeeper_replica::core::Input;
@@ -19,7 +19,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The maximum sleep, which is the resolution of all timers here.
-const LONGEST_SLEEP_MS: u64 = 50;
+const MAX_SLEEP_MS: u64 = 50;
 /// Container and TTL znodes to examine per acquisition of the tree lock.
 const SEARCHED_AT_ONCE: usize = 8192;
 /// Znodes to delete per acquisition of the core lock. Each deletion is logged.
@@ -77,10 +77,10 @@ impl Maintenance {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         dispatcher.tick_on_this_thread();
-        let longest_ms = LONGEST_SLEEP_MS.min(self.reaper.search_interval_ms);
-        let mut pulse = Pulse::new(
+        let longest_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
+        let mut pulse = PauseDetector::new(
             services.now().mono_ms,
-            LONGEST_SLEEP_MS,
+            MAX_SLEEP_MS,
             u64::from(services.config.tick_time_ms),
         );
         while !services.is_stopping() {
@@ -96,7 +96,7 @@ impl Maintenance {
             log_lag::resign_if_behind(&dispatcher);
             self.health.look(&dispatcher, now.mono_ms);
             services.health.awake.fall_asleep();
-            dispatcher.let_others_in();
+            dispatcher.yield_to_waiters();
             if sleep_ms > 0 && !is_reaping && !is_trimming {
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
             }
@@ -109,14 +109,14 @@ impl Maintenance {
     /// thread may sleep.
     fn tick(&self, now: Now) -> u64 {
         let dispatcher = &*self.dispatcher;
-        let heard_ms = dispatcher.hearing.through_ms(now.mono_ms);
+        let heard_ms = dispatcher.watermarks.through_ms(now.mono_ms);
         let (work_ms, deadline_ms) = {
             let mut core = dispatcher.core();
             dispatcher.services.health.watch_writes(&core, now.mono_ms);
             core.set_heard_through(heard_ms);
             (core.next_work_ms(), core.next_deadline_ms())
         };
-        let mut sleep_ms = LONGEST_SLEEP_MS;
+        let mut sleep_ms = MAX_SLEEP_MS;
         match deadline_ms {
             Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
             // A ping may still be unprocessed. Wake the I/O threads, because only a completed

@@ -12,14 +12,14 @@ const INTERVAL_MS: u64 = 1000;
 const ZNODE_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 2048;
 /// Trim when the tree has shrunk by at least this many bytes and this fraction of its peak.
-const LEAST_LOSS_BYTES: u64 = 4 << 20;
-const LEAST_LOSS_ONE_OF: u64 = 8;
+const MIN_LOSS_BYTES: u64 = 4 << 20;
+const MIN_LOSS_DIVISOR: u64 = 8;
 /// Trimming locks the allocator, so wait this multiple of its duration before the next check.
 const PAUSES_PER_TRIM: u64 = 20;
 
 pub struct Trimmer {
     was_serving: bool,
-    next_look_ms: u64,
+    next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
     peak_bytes: Option<u64>,
     shrinking: Option<Shrinking>,
@@ -32,7 +32,7 @@ impl Trimmer {
     pub fn new() -> Self {
         Self {
             was_serving: false,
-            next_look_ms: 0,
+            next_check_ms: 0,
             peak_bytes: Some(0),
             shrinking: None,
             awaits_snapshot: false,
@@ -44,7 +44,7 @@ impl Trimmer {
         let is_serving = dispatcher.services.status.get().is_serving();
         if !std::mem::replace(&mut self.was_serving, is_serving) && is_serving {
             // The transactions of a replay or a synchronisation are applied by then.
-            (self.peak_bytes, self.next_look_ms) = (None, now_ms + INTERVAL_MS);
+            (self.peak_bytes, self.next_check_ms) = (None, now_ms + INTERVAL_MS);
         }
         if let Some(step) = self.shrinking {
             self.shrinking = dispatcher.tree_for_writing().shrink(step);
@@ -59,13 +59,13 @@ impl Trimmer {
         };
         if self.awaits_snapshot && !has_view {
             self.awaits_snapshot = false;
-            (self.peak_bytes, self.next_look_ms) =
-                (None, self.next_look_ms.max(now_ms + INTERVAL_MS));
+            (self.peak_bytes, self.next_check_ms) =
+                (None, self.next_check_ms.max(now_ms + INTERVAL_MS));
         }
         self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
-        if now_ms >= self.next_look_ms {
-            self.next_look_ms = now_ms + INTERVAL_MS;
-            let has_lost = |peak| peak - bytes >= LEAST_LOSS_BYTES.max(peak / LEAST_LOSS_ONE_OF);
+        if now_ms >= self.next_check_ms {
+            self.next_check_ms = now_ms + INTERVAL_MS;
+            let has_lost = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
             if self.peak_bytes.is_none_or(has_lost) {
                 (self.peak_bytes, self.shrinking) = (Some(bytes), Some(Shrinking::FIRST));
                 self.awaits_snapshot = has_view;
@@ -79,7 +79,7 @@ impl Trimmer {
         let begun_ms = clock::now_ms();
         oxkeeper_kernel::return_freed_memory();
         let now_ms = clock::now_ms();
-        self.next_look_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
+        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - begun_ms) * PAUSES_PER_TRIM);
     }
 }
 

@@ -16,13 +16,13 @@ use crate::disk::restore;
 use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::services::Services;
+use crate::operator::client_admin::throttle::Throttle;
+use crate::operator::client_admin::{self, ClientAdmin, EndAction, Operator};
 use crate::operator::health;
 use crate::operator::https;
 use crate::operator::limits::Audience;
-use crate::operator::on_call::gate::Gate;
-use crate::operator::on_call::{self, OnCall, Operator, Order};
 use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::views::Views;
 use crate::system::failure::Failure;
@@ -86,9 +86,9 @@ pub struct Attached {
     views: Views,
     largest: console::Largest,
     history: console::History,
-    on_call: Arc<OnCall>,
+    on_call: Arc<ClientAdmin>,
     /// For searches in the logs.
-    searches: Gate,
+    searches: Throttle,
     barriers: console::Barriers,
     tasks: Tasks,
     snapshots: SnapshotRequests,
@@ -133,7 +133,7 @@ impl AdminServer {
             snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
             restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
             moves: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
-            level_changes: Mutex::new(RateLimiter::new(MOST_LEVEL_CHANGES, OPERATION_INTERVAL)),
+            level_changes: Mutex::new(RateLimiter::new(MAX_LEVEL_CHANGES, OPERATION_INTERVAL)),
             host: environment::host_name().unwrap_or_default(),
             page: Page::new(),
             config: config.clone(),
@@ -319,7 +319,7 @@ impl AdminServer {
             return json(500, responses::failure(name, RESTORE_BY_HAND));
         }
         let begun = Instant::now();
-        body.allow(RESTORE_TIME);
+        body.allow(RESTORE_TIMEOUT);
         body.look_up_after(restore::STOP_CHECK_INTERVAL);
         let staged = match restore::stage(services, body) {
             Ok(staged) => staged,
@@ -340,7 +340,7 @@ impl AdminServer {
         // The old server must release the data directory before the new one can start.
         drop(attached);
         let mut attachments = unpoisoned(self.attachments.lock());
-        while *attachments == before && begun.elapsed() < RESTORE_TIME {
+        while *attachments == before && begun.elapsed() < RESTORE_TIMEOUT {
             attachments =
                 unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
         }
@@ -357,7 +357,7 @@ impl AdminServer {
 }
 
 /// Limit for receiving and loading a snapshot.
-const RESTORE_TIME: Duration = Duration::from_secs(3600);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A single restored member would have a history that the others do not have, or would be
 /// synchronised again.
@@ -366,7 +366,7 @@ const RESTORE_BY_HAND: &str = "A running ensemble member cannot be restored. Sto
                                on each, then start them (docs/operate/backup.md)";
 
 impl Handler for AdminServer {
-    fn takes_plain(&self) {
+    fn note_plaintext(&self) {
         if let Some(attached) = self.attached() {
             attached
                 .services
@@ -417,8 +417,8 @@ impl Handler for AdminServer {
             }
             Some(Route::LogLevel) => self.log_level(attached.as_deref(), request),
             Some(Route::MoveLeader) => self.move_leader(attached.as_deref(), request),
-            Some(Route::Disconnect) => order(attached.as_deref(), request, Order::Disconnect),
-            Some(Route::EndSession) => order(attached.as_deref(), request, Order::End),
+            Some(Route::Disconnect) => order(attached.as_deref(), request, EndAction::Disconnect),
+            Some(Route::EndSession) => order(attached.as_deref(), request, EndAction::End),
             _ if self.config.console_enabled => console::handle(
                 &self.page,
                 &self.config,
@@ -434,10 +434,10 @@ impl Handler for AdminServer {
 
 /// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
 /// the same timeout.
-const LONGEST_TURN_MS: u64 = 30_000;
-/// The rate limit window: one leadership transfer and [`MOST_LEVEL_CHANGES`] log level changes.
+const MAX_REACTOR_STALL_MS: u64 = 30_000;
+/// The rate limit window: one leadership transfer and [`MAX_LEVEL_CHANGES`] log level changes.
 const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
-const MOST_LEVEL_CHANGES: usize = 5;
+const MAX_LEVEL_CHANGES: usize = 5;
 const PLAIN: &str = "text/plain;charset=utf-8";
 
 fn json(status: u16, text: String) -> Response {
@@ -459,7 +459,7 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
     match attached {
         Some(attached) => {
             let ids = guard::caller(attached, request);
-            let audience = ids.as_deref().map_or(Audience::Stranger, Audience::Client);
+            let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
             health::check_for(&attached.dispatcher, audience)
         }
         None => Health::starting(
@@ -471,7 +471,7 @@ fn health_of(attached: Option<&Attached>, request: &Request) -> Health {
 /// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
 fn liveness(attached: Option<&Attached>) -> Response {
     match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher)) {
-        ..=LONGEST_TURN_MS => Response::text(200, PLAIN, "ok\n"),
+        ..=MAX_REACTOR_STALL_MS => Response::text(200, PLAIN, "ok\n"),
         turn_ms => Response::text(
             503,
             PLAIN,
@@ -564,17 +564,21 @@ impl AdminServer {
             if !moves.allow(Instant::now()) {
                 return Err((429, "too many leadership transfers: try again in 10 s"));
             }
-            let wish = if attached.dispatcher.leads() { Wish::Follow } else { Wish::Lead };
+            let requested = if attached.dispatcher.leads() {
+                RequestedRole::Follow
+            } else {
+                RequestedRole::Lead
+            };
             info!("Leadership transfer requested by {}", request.peer);
-            if !hand_over::ask(&attached.dispatcher, wish) {
-                moves.take_back();
+            if !leadership_transfer::ask(&attached.dispatcher, requested) {
+                moves.refund();
                 return Err((
                     409,
                     "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
                      or an Oxkeeper version without leadership transfer",
                 ));
             }
-            Ok(if wish == Wish::Lead { "this server" } else { "another server" })
+            Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
         };
         answer(
             operate(attached, request, "moveLeader", change).map(|leader| LeaderMoved { leader }),
@@ -583,7 +587,7 @@ impl AdminServer {
 }
 
 /// Closes a connection or ends a session.
-fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Response {
+fn order(attached: Option<&Attached>, request: &Request, order: EndAction) -> Response {
     if request.method != "POST" {
         return refuse(405, "closing a connection or session requires POST").with("Allow", "POST");
     }
@@ -592,22 +596,22 @@ fn order(attached: Option<&Attached>, request: &Request, order: Order) -> Respon
     let admission = guard::admit_with(attached, request, &mut ids, &[perms::ADMIN]).map_err(
         |(status, error)| {
             let remedy = "authenticate as a user with ADMIN permission on /";
-            on_call::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
+            client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
         },
     );
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
     let StopQuery { session, address, now } = request.parameters();
-    let is_now = order == Order::End && now.as_deref() == Some("true");
-    let order = if is_now { Order::EndNow } else { order };
+    let is_now = order == EndAction::End && now.as_deref() == Some("true");
+    let order = if is_now { EndAction::EndNow } else { order };
     let target = session.or(address).unwrap_or_default();
     one_line(attached.on_call.order(&operator, admission, order, &target))
 }
 
 /// Answers on one line, as the routes that share their responses with the command line do.
-fn one_line(outcome: Result<impl Serialize, on_call::Refusal>) -> Response {
+fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response {
     match outcome {
         Ok(response) => json(200, to_line(&response) + "\n"),
-        Err(on_call::Refusal(status, error)) => {
+        Err(client_admin::Refusal(status, error)) => {
             json(status, to_line(&ErrorResponse::new(error)) + "\n")
         }
     }
@@ -673,7 +677,7 @@ impl Attached {
         tasks: Tasks,
         snapshots: SnapshotRequests,
         restore: Arc<RestoreRequest>,
-        on_call: Arc<OnCall>,
+        on_call: Arc<ClientAdmin>,
     ) -> Self {
         let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
         let history = console::History::start(&dispatcher);
@@ -684,7 +688,7 @@ impl Attached {
             history,
             largest: Default::default(),
             on_call,
-            searches: Gate::of_elapsed_time(),
+            searches: Throttle::by_elapsed_time(),
             barriers: Default::default(),
             tasks,
             snapshots,

@@ -3,14 +3,14 @@
 //! queue behind them.
 
 use crate::clients::connection::UnsentAnswer;
-use crate::clients::tasks::{Question, ReactorTask, Tasks};
+use crate::clients::tasks::{FourLetterRequest, ReactorTask, Tasks};
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over::{self, Wish};
+use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::status::Status;
 use crate::operator::views::Views;
 use log::warn;
 use oxkeeper_monitor::four_letter::{Chunks, Command, ServerView, Whitelist, may_be_long, render};
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SendError};
@@ -18,28 +18,28 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 /// Enough for millions of watches. Longer output is truncated with a warning.
-const LONGEST_ANSWER_BYTES: usize = 256 << 20;
+const MAX_ANSWER_BYTES: usize = 256 << 20;
 /// Commands with large output wait while more than this is unsent. A client that does not read its
 /// response is closed after `nio.sessionlessCnxnTimeout`.
 const UNSENT_LIMIT_BYTES: usize = 64 << 20;
 /// Retry interval for those commands.
 const UNSENT_PAUSE: Duration = Duration::from_millis(5);
 
-pub struct FourLetterWords {
+pub struct FourLetterCommands {
     dispatcher: Arc<Dispatcher>,
     views: Views,
     tasks: Tasks,
     whitelist: Whitelist,
 }
 
-impl FourLetterWords {
+impl FourLetterCommands {
     pub fn new(dispatcher: Arc<Dispatcher>, tasks: Tasks) -> Self {
         let whitelist = dispatcher.services.config.four_letter_whitelist;
         Self { views: Views::new(dispatcher.clone()), dispatcher, tasks, whitelist }
     }
 
     /// Runs until all reactors have ended.
-    pub fn run(self, questions: &Receiver<Question>) {
+    pub fn run(self, questions: &Receiver<FourLetterRequest>) {
         let unsent = Arc::new(AtomicUsize::new(0));
         // Bounded, because each connection sends at most one command.
         let (to_long, long) = mpsc::channel();
@@ -65,7 +65,7 @@ impl FourLetterWords {
     }
 
     /// Replies once earlier answers have been read, unless the client has gone by then.
-    fn reply_in_turn(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
+    fn reply_in_turn(&self, question: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
         while question.alive.strong_count() > 0 && !self.dispatcher.services.is_stopping() {
             if unsent.load(Ordering::Relaxed) < UNSENT_LIMIT_BYTES {
                 return self.reply(question, unsent);
@@ -74,11 +74,11 @@ impl FourLetterWords {
         }
     }
 
-    fn reply(&self, question: &Question, unsent: &Arc<AtomicUsize>) {
+    fn reply(&self, question: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
         let text = self.answer(question);
         let unsent = UnsentAnswer::new(unsent, text.len());
         let task = ReactorTask::Answer { connection: question.connection, text, unsent };
-        static DROPPED: Seldom = Seldom::new();
+        static DROPPED: SharedLogLimiter = SharedLogLimiter::new();
         if self.tasks[question.reactor].push(task).is_err()
             && let Some(more) = DROPPED.allow()
         {
@@ -90,7 +90,7 @@ impl FourLetterWords {
         }
     }
 
-    fn answer(&self, question: &Question) -> Vec<u8> {
+    fn answer(&self, question: &FourLetterRequest) -> Vec<u8> {
         let command = question.command;
         // ZooKeeper closes the connection on an unknown command.
         if command == Command::Ftfl && !self.dispatcher.services.config.clients.clickhouse_enabled {
@@ -112,12 +112,15 @@ impl FourLetterWords {
 
     /// Handles ClickHouse Keeper's leadership transfer commands, `rqld` and `ydld`.
     fn move_leader(&self, command: Command) -> Option<String> {
-        let (wish, request) = match command {
-            Command::Rqld => (Wish::Lead, "leadership request"),
-            Command::Ydld => (Wish::Follow, "yield leadership request"),
+        let (requested, request) = match command {
+            Command::Rqld => (RequestedRole::Lead, "leadership request"),
+            Command::Ydld => (RequestedRole::Follow, "yield leadership request"),
             _ => return None,
         };
-        let is_sent = self.views.is_serving().then(|| hand_over::ask(&self.dispatcher, wish))?;
+        let is_sent = self
+            .views
+            .is_serving()
+            .then(|| leadership_transfer::ask(&self.dispatcher, requested))?;
         Some(if is_sent {
             format!("Sent {request} to leader.")
         } else {
@@ -129,7 +132,7 @@ impl FourLetterWords {
         let mut text = Vec::new();
         let mut packets = 0;
         let mut chunks = Chunks::new(|chunk: &[u8]| {
-            if text.len() + chunk.len() > LONGEST_ANSWER_BYTES {
+            if text.len() + chunk.len() > MAX_ANSWER_BYTES {
                 return Err(fmt::Error);
             }
             text.extend_from_slice(chunk);
@@ -137,7 +140,7 @@ impl FourLetterWords {
             Ok(())
         });
         let rendered = render(command, view, &mut chunks).and_then(|()| chunks.finish());
-        static CUT_OFF: Seldom = Seldom::new();
+        static CUT_OFF: SharedLogLimiter = SharedLogLimiter::new();
         if rendered.is_err()
             && let Some(more) = CUT_OFF.allow()
         {
@@ -149,7 +152,7 @@ impl FourLetterWords {
             );
         }
         if command == Command::Mntr {
-            text.extend_from_slice(crate::system::holds::lines().as_bytes());
+            text.extend_from_slice(crate::system::lock_profile::lines().as_bytes());
         }
         // As in ZooKeeper, each chunk counts as a packet, and the statistics in the answer do not
         // include it.
@@ -158,11 +161,11 @@ impl FourLetterWords {
     }
 
     /// Applies the side effects of a command.
-    fn carry_out(&self, question: &Question) {
+    fn carry_out(&self, question: &FourLetterRequest) {
         match question.command {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();
-                crate::system::holds::reset();
+                crate::system::lock_profile::reset();
                 self.dispatcher.core().forget_proposal_sizes();
             }
             Command::Crst => self.views.reset_connections(),

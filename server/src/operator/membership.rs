@@ -7,13 +7,13 @@ mod size_file;
 use super::loopback::{self, Change, ChangeError};
 use crate::clients::tasks::Tasks;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::hand_over;
+use crate::dispatch::leadership_transfer;
 use crate::peers::PeerSockets;
-use crate::peers::questions::Members;
+use crate::peers::rpc::Members;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
-use crate::system::thread_group::{Place, ThreadGroup};
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::{info, warn};
 use oxkeeper_auth::Identity;
 use oxkeeper_config::auto_reconfig;
@@ -76,13 +76,14 @@ impl Membership {
             drop(running);
         };
         // Stopped after the transaction writer, which stores the epochs.
-        let thread = threads.spawn_until(Place::Milestones, "Membership", note_stop, body)?;
+        let thread =
+            threads.spawn_until(ShutdownStage::Milestones, "Membership", note_stop, body)?;
         Ok(Some(Self { context, thread, exited }))
     }
 
     /// Delays a shutdown while this server, or another that needs its vote, leaves the voters.
     pub fn before_stop(&self) {
-        hand_over::set_stopping(&self.context.dispatcher, true);
+        leadership_transfer::set_stopping(&self.context.dispatcher, true);
         unpoisoned(self.context.state.lock()).stop(clock::now_ms());
         self.thread.unpark();
         let timeout = Duration::from_millis(STOP_TIMEOUT_MS);

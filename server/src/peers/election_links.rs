@@ -5,16 +5,16 @@
 //! id. If the other side has the higher id, it closes the connection and connects back. Only the
 //! newest notification for a server is queued, and the last one is resent on a new connection.
 //!
-//! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Vitals` the
+//! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Leases` the
 //! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
 //! only that connection, and the limits below bound memory use.
 
-pub(super) mod letters;
+pub(super) mod rpc_frame;
 
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::dial::{Attempts, DialEvent, DialOptions, Dialer, Dialled};
 use super::handshakes::{Finished, Handshakes, Port};
-use super::listen::{ListenEvent, ListenOptions, Listeners, note_replaced_stranger};
+use super::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused};
 use bytes::Bytes;
@@ -25,7 +25,8 @@ use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{FlushOutcome, Wakeup, WriteBuffer};
 use oxkeeper_zab::{
-    ANONYMOUS, Beat, Config, HostPort, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Opening, Sid,
+    ANONYMOUS, Config, HostPort, InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES,
+    MAX_MESSAGE_BYTES, Sid,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read};
@@ -34,14 +35,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Accepted connections without an opening. A new one replaces the oldest.
-const MOST_UNIDENTIFIED: usize = 64;
+const MAX_UNIDENTIFIED: usize = 64;
 /// Servers outside the configuration: joiners, and observers without an id. A new one replaces the
 /// oldest.
-const MOST_GUESTS: usize = 64;
+const MAX_NON_MEMBERS: usize = 64;
 /// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
-const MOST_RECEIVED: usize = 100;
+const MAX_RECEIVED: usize = 100;
 /// Configured and announced addresses of one server.
-const MOST_ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
 const READS_PER_TURN: usize = 16;
 const SCRATCH_BYTES: usize = 16 << 10;
@@ -95,7 +96,7 @@ pub struct ElectionLinks {
     /// How long an open connection retransmits, if this server uses heartbeats.
     retransmit_limit: Option<Duration>,
     /// This server's own opening.
-    opening: Opening,
+    opening: InitialMessage,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
     /// With `oxkeeper.autoReconfig`, the servers in zoo.cfg. They count as members here.
@@ -110,15 +111,15 @@ pub struct ElectionLinks {
     handshakes: Option<Handshakes<Sid>>,
     /// Connections with more to read than one turn allows.
     unfinished: BTreeSet<Token>,
-    /// [`MOST_GUESTS`], or fewer if descriptors were scarce at the last accept.
-    most_guests: usize,
+    /// [`MAX_NON_MEMBERS`], or fewer if descriptors were scarce at the last accept.
+    max_non_members: usize,
     /// Number for the next observer that has none.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
     /// The heartbeats of this turn, which bounds them.
-    beats: Vec<(Sid, Beat)>,
+    beats: Vec<(Sid, LeaseMessage)>,
     /// The RPC frames of this turn.
-    letters: Vec<(Sid, letters::Letter)>,
+    letters: Vec<(Sid, rpc_frame::RpcFrame)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
     /// Servers that have refused a connection.
@@ -198,9 +199,9 @@ impl ElectionLinks {
         };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
-            most_attempts: ensemble.options.election_port_bind_retry,
+            max_attempts: ensemble.options.election_port_bind_retry,
             is_one_enough: false,
-            most_strangers: MOST_GUESTS.min(MOST_UNIDENTIFIED),
+            max_unidentified: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
             socket,
         };
         let mut links = Self {
@@ -212,7 +213,7 @@ impl ElectionLinks {
             retransmit_limit: Some(ensemble.options.leader_silence_ms)
                 .filter(|silence_ms| *silence_ms > 0)
                 .map(|silence_ms| Duration::from_millis(silence_ms + RETRANSMIT_MS)),
-            opening: Opening { sid: ensemble.my_id, addresses: Vec::new() },
+            opening: InitialMessage { sid: ensemble.my_id, addresses: Vec::new() },
             members: BTreeMap::new(),
             listed: ensemble.listed.clone(),
             hosts: Vec::new(),
@@ -222,7 +223,7 @@ impl ElectionLinks {
             listeners: Listeners::new(listen, Tokens::of_range(1)),
             handshakes: None,
             unfinished: BTreeSet::new(),
-            most_guests: MOST_GUESTS,
+            max_non_members: MAX_NON_MEMBERS,
             next_anonymous: -1,
             received: VecDeque::new(),
             beats: Vec::new(),
@@ -308,7 +309,7 @@ impl ElectionLinks {
 
     /// Sends a heartbeat if that does not block. Otherwise drops it, since the next one supersedes
     /// it.
-    pub fn send_beat(&mut self, registry: &Registry, beat: &Beat, now_ms: u64) {
+    pub fn send_beat(&mut self, registry: &Registry, beat: &LeaseMessage, now_ms: u64) {
         let remote = self.remote(registry, beat.to());
         let Some(token) = remote.link else {
             if now_ms >= remote.beat_dial_ms.max(remote.silent_until_ms) {
@@ -327,7 +328,7 @@ impl ElectionLinks {
 
     /// Returns the heartbeats since the last call, each with the server at the other end of its
     /// connection.
-    pub fn take_beats(&mut self) -> Vec<(Sid, Beat)> {
+    pub fn take_beats(&mut self) -> Vec<(Sid, LeaseMessage)> {
         std::mem::take(&mut self.beats)
     }
 
@@ -438,7 +439,7 @@ impl ElectionLinks {
             guests.sort_by_key(|sid| {
                 self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
             });
-            guests.truncate((guests.len() + 1).saturating_sub(self.most_guests));
+            guests.truncate((guests.len() + 1).saturating_sub(self.max_non_members));
             guests.into_iter().for_each(|oldest| self.forget(registry, oldest));
         }
         self.remotes.entry(sid).or_default()
@@ -477,7 +478,7 @@ impl ElectionLinks {
             .cloned()
             .collect();
         addresses.extend(announced);
-        addresses.truncate(MOST_ADDRESSES);
+        addresses.truncate(MAX_ADDRESSES);
         if addresses.is_empty() {
             debug!("There is no address for server {sid}");
             return;
@@ -578,7 +579,7 @@ impl ElectionLinks {
             // twice the length of an outage, and never if a firewall has dropped its state. A new
             // connection is faster. Should the option fail, the connection only recovers later.
             if let Some(limit) = self.retransmit_limit {
-                let _ = link.connection.stream.socket().set_patience(limit);
+                let _ = link.connection.stream.socket().set_user_timeout(limit);
             }
             debug!("Server {sid} is connected, at {}", link.connection.address);
         }
@@ -617,13 +618,13 @@ impl ElectionLinks {
 
     fn accept(&mut self, registry: &Registry, now_ms: u64) {
         for (connection, supply) in self.listeners.accept(registry, now_ms) {
-            self.most_guests = supply.most_strangers(MOST_GUESTS);
+            self.max_non_members = supply.max_unidentified(MAX_NON_MEMBERS);
             debug!("Received connection request from {}", connection.address);
             if let Some(handshakes) = &mut self.handshakes {
                 handshakes.accept(registry, connection, supply, now_ms);
                 continue;
             }
-            self.limit_unidentified(registry, supply.most_strangers(MOST_UNIDENTIFIED));
+            self.limit_unidentified(registry, supply.max_unidentified(MAX_UNIDENTIFIED));
             let (token, deadline_ms) =
                 (connection.token, now_ms.saturating_add(self.opening_limit_ms));
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
@@ -687,14 +688,20 @@ impl ElectionLinks {
             .map(|(token, link)| (*token, link.connection.address))
             .collect();
         for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(most)] {
-            note_replaced_stranger(*address);
+            warn_evicted(*address);
             self.drop_link(registry, *token);
         }
     }
 
     /// Decides by the number in its opening whether an accepted connection is kept.
-    fn identified(&mut self, registry: &Registry, token: Token, opening: Opening, now_ms: u64) {
-        let Opening { mut sid, addresses } = opening;
+    fn identified(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        opening: InitialMessage,
+        now_ms: u64,
+    ) {
+        let InitialMessage { mut sid, addresses } = opening;
         if sid == ANONYMOUS {
             sid = Sid(self.next_anonymous);
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
@@ -752,7 +759,7 @@ impl ElectionLinks {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
         if let Stage::Unidentified { .. } = link.stage {
             debug_assert!(link.input.len() <= 20 + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
-            let opening = Opening::decode(&link.input).map_err(|error| error.to_string())?;
+            let opening = InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
             let Some((opening, length)) = opening else { return Ok(()) };
             link.input.drain(..length);
             self.identified(registry, token, opening, now_ms);
@@ -772,15 +779,15 @@ impl ElectionLinks {
             let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
             let Some((message, behind)) = body.split_at_checked(length) else { break };
             rest = behind;
-            if let Some(beat) = Beat::decode(message) {
+            if let Some(beat) = LeaseMessage::decode(message) {
                 self.beats.push((peer, beat));
                 continue;
             }
-            if let Some(letter) = letters::Letter::decode(message) {
+            if let Some(letter) = rpc_frame::RpcFrame::decode(message) {
                 self.letters.push((peer, letter));
                 continue;
             }
-            if self.received.len() >= MOST_RECEIVED {
+            if self.received.len() >= MAX_RECEIVED {
                 self.received.pop_front();
             }
             self.received.push_back((peer, Bytes::copy_from_slice(message)));

@@ -1,12 +1,12 @@
 //! Runs each TLS and SASL handshake on its own thread, because the peer or the KDC may be slow.
 //!
-//! At most [`MOST_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
+//! At most [`MAX_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
 //! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
 //! block others. The connection limits shrink when file descriptors are scarce.
 
 use super::connection::Connection;
 use super::dial::Dialled;
-use super::listen::note_replaced_stranger;
+use super::listen::warn_evicted;
 use super::security::LinkSecurity;
 use super::stages::{Greeting, Ready, Refused, Stages, Stop};
 use oxkeeper_net::mio::Registry;
@@ -17,18 +17,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Accepted connections whose handshakes run.
-const MOST_ACCEPTED: usize = 128;
+const MAX_ACCEPTED: usize = 128;
 /// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
-const MOST_WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 /// A handshake that runs has a socket, a poll and a waker.
 const DESCRIPTORS_OF_RUNNING: usize = 3;
 /// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
 /// KDC may be silent for minutes.
-const MOST_DIALLED: usize = 128;
+const MAX_DIALLED: usize = 128;
 /// Age from which a handshake ends if others wait.
 const SLOW_MS: u64 = 1000;
 /// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
-const LEAST_LIMIT_MS: u64 = 10_000;
+const MIN_LIMIT_MS: u64 = 10_000;
 /// Time for a thread to report that its limit is over.
 const GRACE_MS: u64 = 500;
 
@@ -60,8 +60,8 @@ pub struct Handshakes<K> {
     /// By number, the oldest first.
     running: BTreeMap<u64, Running<K>>,
     waiting: VecDeque<Connection>,
-    /// [`MOST_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
-    most_accepted: usize,
+    /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
+    max_accepted: usize,
     /// Handshakes that could not begin.
     refused: Vec<Finished<K>>,
     next_number: u64,
@@ -98,13 +98,13 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         Self {
             security,
             port,
-            limit_ms: limit_ms.max(LEAST_LIMIT_MS),
+            limit_ms: limit_ms.max(MIN_LIMIT_MS),
             hosts: Arc::default(),
             // As many reports as handshakes.
             reports: Queue::new(usize::MAX, wakeup),
             running: BTreeMap::new(),
             waiting: VecDeque::new(),
-            most_accepted: MOST_ACCEPTED,
+            max_accepted: MAX_ACCEPTED,
             refused: Vec::new(),
             next_number: 0,
         }
@@ -151,7 +151,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let Dialled { to, host, connection } = dialled;
-        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MOST_DIALLED
+        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MAX_DIALLED
         {
             let reason =
                 "too many handshakes in progress; check that the KDC is reachable".to_owned();
@@ -170,15 +170,15 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let descriptors =
-            supply.most_strangers(MOST_ACCEPTED * DESCRIPTORS_OF_RUNNING + MOST_WAITING);
-        self.most_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MOST_ACCEPTED);
+            supply.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_OF_RUNNING + MAX_WAITING);
+        self.max_accepted = (descriptors / (DESCRIPTORS_OF_RUNNING + 1)).clamp(1, MAX_ACCEPTED);
         // Two at least, so that a server that has spoken outlasts silent newcomers.
         let most_waiting =
-            descriptors.saturating_sub(self.most_accepted * DESCRIPTORS_OF_RUNNING).max(2);
+            descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_OF_RUNNING).max(2);
         while self.waiting.len() >= most_waiting {
             let silent = self.waiting.iter().position(|waiting| !has_spoken(waiting));
             if let Some(replaced) = self.waiting.remove(silent.unwrap_or(0)) {
-                note_replaced_stranger(replaced.address);
+                warn_evicted(replaced.address);
             }
         }
         self.waiting.push_back(connection.suspend(registry));
@@ -259,7 +259,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                 .values()
                 .filter(|running| running.dialled.is_none() && running.stop.is_some())
                 .count();
-            if running >= self.most_accepted
+            if running >= self.max_accepted
                 && let Some((oldest, begun_ms)) = self.oldest_accepted()
             {
                 if begun_ms + SLOW_MS > now_ms {

@@ -4,7 +4,7 @@
 use super::connection::{Connection, SocketOptions, Tokens};
 use super::names::{self, Answer, Lookups};
 use log::warn;
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_net::{DescriptorSupply, Listener};
@@ -21,12 +21,12 @@ pub struct ListenOptions {
     /// Pause between attempts to bind.
     pub retry_ms: u64,
     /// Attempts to bind one address; 0: no limit.
-    pub most_attempts: u32,
+    pub max_attempts: u32,
     /// Whether an address that cannot be bound is left alone while another one is bound.
     pub is_one_enough: bool,
     /// The limit on unidentified connections while file descriptors are plentiful. One iteration
     /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
-    pub most_strangers: usize,
+    pub max_unidentified: usize,
     pub socket: SocketOptions,
 }
 
@@ -37,8 +37,8 @@ pub enum ListenEvent {
 }
 
 /// Warns that an unidentified connection was evicted by a new one.
-pub fn note_replaced_stranger(address: SocketAddr) {
-    static REPLACED: Seldom = Seldom::new();
+pub fn warn_evicted(address: SocketAddr) {
+    static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
     if let Some(more) = REPLACED.allow() {
         warn!(
             "Too many unidentified connections; closed the one from {address}. Let only members \
@@ -188,7 +188,7 @@ impl Listeners {
         registry: &Registry,
         now_ms: u64,
     ) -> Vec<(Connection, DescriptorSupply)> {
-        static NOT_ACCEPTED: Seldom = Seldom::new();
+        static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
         let mut accepted = Vec::new();
         let (mut count, mut most) = (0, usize::MAX);
         for port in &mut self.ports {
@@ -205,7 +205,7 @@ impl Listeners {
                     Ok(Some((stream, address))) => {
                         let supply = DescriptorSupply::at(&stream);
                         count += 1;
-                        most = most.min(supply.most_strangers(self.options.most_strangers) / 4);
+                        most = most.min(supply.max_unidentified(self.options.max_unidentified) / 4);
                         match Connection::register(
                             registry,
                             stream.into(),
@@ -265,7 +265,7 @@ impl Listeners {
             Err(error) => {
                 port.failures += 1;
                 let is_last =
-                    self.options.most_attempts > 0 && port.failures >= self.options.most_attempts;
+                    self.options.max_attempts > 0 && port.failures >= self.options.max_attempts;
                 port.state = if is_last {
                     PortState::GivenUp
                 } else {

@@ -5,48 +5,49 @@
 //! connection, and `connection` lists their stages.
 //!
 //! The peer thread reads packets and passes them to the core in batches. Most packets are sent by
-//! the thread that produced them. The election connections have their own thread (`beats`).
+//! the thread that produced them. The election connections have their own thread
+//! (`election_thread`).
 
-mod beats;
 mod connection;
 mod dial;
 pub mod election_links;
+mod election_thread;
 mod handshakes;
 pub mod link;
 pub mod links;
 mod listen;
-mod logins;
 pub mod loopback;
 mod names;
 pub mod probe;
 mod progress;
-pub mod questions;
 mod readers;
+pub mod rpc;
+mod sasl;
 pub mod security;
 mod stages;
 pub mod traffic;
 mod transport;
 
-use crate::system::pulse::Pulse;
-use beats::{Beats, SharedElection};
+use crate::system::pause_detector::PauseDetector;
 use connection::{Connection, SocketOptions, Tokens};
 use dial::{Attempts, DialEvent, DialOptions, Dialer};
 use election_links::{ElectionLinks, LinkChange};
+use election_thread::{ElectionThread, SharedElection};
 use handshakes::{Finished, Handshakes, Port};
 use link::Link;
 use links::{Links, Task};
 use listen::{ListenEvent, ListenOptions, Listeners};
 use log::{debug, error, info, warn};
 use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_monitor::metrics::Metrics;
-use oxkeeper_monitor::seldom::Seldom;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::Store;
-use oxkeeper_zab::{ConfigStep, LinkId, PeerStep, Sid, Vitals};
+use oxkeeper_zab::{ConfigStep, Leases, LinkId, PeerStep, Sid};
 use readers::Readers;
 use security::LinkSecurity;
 use stages::{Greeting, Ready, Refused};
@@ -58,18 +59,18 @@ use std::time::Duration;
 
 const WAKE: Token = Token(usize::MAX);
 /// The longest sleep. It bounds the delay of a stop.
-const LONGEST_SLEEP_MS: u64 = 50;
+const MAX_SLEEP_MS: u64 = 50;
 /// Sleep while the leader is not read because our disk is behind.
 const PAUSED_SLEEP_MS: u64 = 2;
 /// Bound on connected learners, and on other programs that have connected to the quorum port.
-const MOST_LINKS: usize = 1024;
+const MAX_LINKS: usize = 1024;
 /// The next address of a leader is tried when the one before has not answered for so long.
 const NEXT_ADDRESS_MS: u64 = 1000;
 /// Pause between attempts to bind the quorum port.
 const BIND_PAUSE_MS: u64 = 200;
 /// Links that have not identified themselves. A new one replaces the oldest, so that leaked
 /// connections keep no learner out.
-const MOST_UNIDENTIFIED: usize = 256;
+const MAX_UNIDENTIFIED: usize = 256;
 
 /// The part of the running server that the peer thread uses.
 pub trait Host: Send + Sync {
@@ -135,8 +136,8 @@ pub struct Peers {
     /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
     handshakes: Option<Handshakes<LinkId>>,
     readers: Readers,
-    /// [`MOST_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
-    most_unidentified: usize,
+    /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
+    max_unidentified: usize,
     /// The number of the next learner's link.
     next_link: u64,
     oracle: Oracle,
@@ -159,16 +160,16 @@ impl Peers {
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
-        vitals: Arc<Vitals>,
+        leases: Arc<Leases>,
         store: Arc<Mutex<Store>>,
         longest_transaction: usize,
-    ) -> (Self, Beats) {
+    ) -> (Self, ElectionThread) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
-        let beats = Beats {
+        let beats = ElectionThread {
             host: host.clone(),
             poll: election_poll,
             election: election.clone(),
-            vitals,
+            leases,
             peers: links.wakeup.clone(),
         };
         let handshakes = security.map(|security| {
@@ -187,9 +188,9 @@ impl Peers {
             DialOptions { attempts: Attempts::OneByOne, next_address_ms: NEXT_ADDRESS_MS, socket };
         let listen = ListenOptions {
             retry_ms: BIND_PAUSE_MS,
-            most_attempts: 0,
+            max_attempts: 0,
             is_one_enough: true,
-            most_strangers: MOST_UNIDENTIFIED,
+            max_unidentified: MAX_UNIDENTIFIED,
             socket,
         };
         let peers = Self {
@@ -202,7 +203,7 @@ impl Peers {
             readers: Readers::new(links.clone(), store, longest_transaction),
             links,
             ensemble,
-            most_unidentified: MOST_UNIDENTIFIED,
+            max_unidentified: MAX_UNIDENTIFIED,
             next_link: 1,
             oracle: Oracle::default(),
             tasks: Vec::new(),
@@ -215,7 +216,7 @@ impl Peers {
     pub fn run(mut self, tick_ms: u32) {
         let host = self.host.clone();
         let mut events = Events::with_capacity(256);
-        let mut pulse = Pulse::new(host.now().mono_ms, LONGEST_SLEEP_MS, tick_ms.into());
+        let mut pulse = PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
         // The core of a member wants to elect at once.
         host.handle_inputs(host.now(), &mut self.inputs);
         while !host.is_stopping() {
@@ -251,7 +252,7 @@ impl Peers {
             handshakes.and_then(Handshakes::next_timer_ms),
         ];
         let longest_ms =
-            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { LONGEST_SLEEP_MS };
+            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { MAX_SLEEP_MS };
         let now_ms = self.host.now().mono_ms;
         let wait_ms = timers
             .into_iter()
@@ -421,13 +422,13 @@ impl Peers {
             }
         }
         for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
-            static TOO_MANY: Seldom = Seldom::new();
-            self.most_unidentified = supply.most_strangers(MOST_UNIDENTIFIED);
+            static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
+            self.max_unidentified = supply.max_unidentified(MAX_UNIDENTIFIED);
             // Links that claim to be learners could otherwise take the descriptors for files. The
             // configured members always have room, each also while its last link is still open.
             let of_members =
                 2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
-            let most = if supply.is_exhausted() { of_members } else { MOST_LINKS };
+            let most = if supply.is_exhausted() { of_members } else { MAX_LINKS };
             if self.readers.len() >= most {
                 if let Some(more) = TOO_MANY.allow() {
                     warn!(
@@ -457,7 +458,7 @@ impl Peers {
     fn new_link(&mut self) -> LinkId {
         self.readers.limit_unidentified(
             self.poll.registry(),
-            self.most_unidentified,
+            self.max_unidentified,
             &mut self.inputs,
         );
         let id = LinkId(self.next_link);
@@ -523,14 +524,14 @@ impl Peers {
         }
     }
 
-    /// Reads the oracle's file at least once in [`LONGEST_SLEEP_MS`], and at once if `is_needed`.
+    /// Reads the oracle's file at least once in [`MAX_SLEEP_MS`], and at once if `is_needed`.
     /// As in Java, a file that cannot be read says no.
     fn ask_oracle(&mut self, now_ms: u64, is_needed: bool) {
         let Some(path) = &self.ensemble.options.oracle_path else { return };
         if !is_needed && now_ms < self.oracle.read_again_ms {
             return;
         }
-        self.oracle.read_again_ms = now_ms + LONGEST_SLEEP_MS;
+        self.oracle.read_again_ms = now_ms + MAX_SLEEP_MS;
         let mut first = [0];
         let read = File::open(path).and_then(|mut file| file.read(&mut first));
         let says = Some(matches!(read, Ok(1)) && first[0] == b'1');

@@ -1,11 +1,11 @@
 //! Loads the TLS and SASL settings for connections between servers.
 
-use super::logins::Logins;
+use super::sasl::QuorumSasl;
 use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_config::ensemble::LinkTlsOptions;
-use oxkeeper_monitor::health::{MISFIT_REMEDY, misfit_text};
+use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The quorum TLS and SASL settings, fixed for the life of the process.
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
-    pub logins: Option<Logins>,
+    pub logins: Option<QuorumSasl>,
     /// Limit for the handshakes of links with learners: initLimit, as in Java.
     pub learner_limit_ms: u64,
 }
@@ -27,7 +27,7 @@ impl LinkSecurity {
     pub fn open(config: &ServerConfig) -> Result<Option<Arc<Self>>, Failure> {
         let Some(ensemble) = &config.ensemble else { return Ok(None) };
         let tls = LinkTls::open(config, ensemble.options.tls)?;
-        let logins = Logins::open(config, &ensemble.options.logins)?;
+        let logins = QuorumSasl::open(config, &ensemble.options.logins)?;
         if tls.is_none() && logins.is_none() {
             return Ok(None);
         }
@@ -39,7 +39,7 @@ impl LinkSecurity {
     /// Whether a connection that we make has a handshake before it is open.
     pub fn protects_dials(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.dials)
-            || self.logins.as_ref().is_some_and(Logins::has_initiator)
+            || self.logins.as_ref().is_some_and(QuorumSasl::has_initiator)
     }
 }
 
@@ -75,10 +75,9 @@ impl LinkTls {
                 .map(|address| address.ip().to_string());
             context.expect_own_host([own.host.clone()].into_iter().chain(addresses).collect());
         }
-        context
-            .misfits()
-            .iter()
-            .for_each(|misfit| log::warn!("{}: {}", misfit_text(misfit), MISFIT_REMEDY));
+        context.misfits().iter().for_each(|misfit| {
+            log::warn!("{}: {}", hostname_mismatch_text(misfit), HOSTNAME_REMEDY)
+        });
         let detection_limit = Duration::from_millis(context.options().detection_ms());
         let mode = if options.accepts_both { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, dials: options.dials, mode, detection_limit }))

@@ -7,7 +7,7 @@
 //! tree. A waiting writer blocks new readers of the tree, including the core's holder, so three
 //! threads can deadlock. Debug builds assert against this.
 
-use crate::system::holds::{Lock, Timed};
+use crate::system::lock_profile::{Lock, Timed};
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,7 +78,7 @@ pub struct Waiters {
 
 impl Waiters {
     /// Limit on yielding, because the waiters may be blocked by a third thread.
-    const PATIENCE: Duration = Duration::from_millis(20);
+    const MAX_YIELD: Duration = Duration::from_millis(20);
     const INTERVAL: Duration = Duration::from_micros(20);
 
     /// Calls `lock`, which blocks.
@@ -91,12 +91,12 @@ impl Waiters {
     }
 
     /// Blocks until as many threads have acquired their locks as are waiting now.
-    pub fn let_in(&self) {
+    pub fn yield_to_waiters(&self) {
         let waiting = self.begun.load(Ordering::Relaxed);
         let has_waiters = || self.ended.load(Ordering::Relaxed) < waiting;
         if has_waiters() {
             let since = Instant::now();
-            while has_waiters() && since.elapsed() < Self::PATIENCE {
+            while has_waiters() && since.elapsed() < Self::MAX_YIELD {
                 std::thread::sleep(Self::INTERVAL);
             }
         }

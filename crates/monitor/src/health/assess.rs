@@ -6,25 +6,25 @@ mod limits;
 mod membership;
 mod versions;
 
-use super::facts::{Contact, EnsembleFacts, Facts, FileDamage, Repair};
+use super::facts::{Contact, EnsembleFacts, Facts, FileCorruption, Repair};
 use super::{Finding, Health, Kind, MemberHealth, Presence, Serving, Severity, ShownRole};
-use super::{certificates, keeper};
+use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
 use oxkeeper_proto::Zxid;
-use oxkeeper_tls::Misfit;
+use oxkeeper_tls::HostnameMismatch;
 use oxkeeper_zab::{JoinStep, LearnerView, Member, MemberAddress, MemberRole, Role, Sid, stall_ms};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// What to do about a member's certificate that does not name its host.
-pub const MISFIT_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
-                                 3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
-                                 To accept any trusted certificate instead, set \
-                                 ssl.quorum.hostnameVerification=false";
+pub const HOSTNAME_REMEDY: &str = "reissue it with this host in its subjectAltName, as ZooKeeper \
+                                   3.9.6 requires, then set ssl.quorum.hostnameVerification=true. \
+                                   To accept any trusted certificate instead, set \
+                                   ssl.quorum.hostnameVerification=false";
 
 /// Says what is wrong with a member's certificate.
 #[must_use]
-pub fn misfit_text(Misfit { host, subject }: &Misfit) -> String {
+pub fn hostname_mismatch_text(HostnameMismatch { host, subject }: &HostnameMismatch) -> String {
     format!("certificate {subject:?} of the server at {host} does not match that hostname")
 }
 
@@ -41,11 +41,11 @@ pub fn member_files_text(my_id: i64) -> String {
 
 /// Grace period before a silent server, a late ACK or a missing leader is reported. Two ticks apply
 /// if that is longer.
-const PATIENCE_MS: u64 = 3_000;
+const GRACE_PERIOD_MS: u64 = 3_000;
 /// An election, fsync or event loop iteration that takes longer is critical.
 pub(super) const LONG_MS: u64 = 10_000;
 /// Maximum interval between the election notifications of a LOOKING server.
-const ASKS_AGAIN_MS: u64 = 70_000;
+const MAX_NOTIFICATION_INTERVAL_MS: u64 = 70_000;
 /// Time that a newly started server needs to connect to its peers.
 const FIRST_CONTACT_MS: u64 = 1_000;
 /// Slow syncs are a finding for this long after the last one.
@@ -53,16 +53,16 @@ const SYNCS_LAST_MS: u64 = 60_000;
 /// A jump of the clock is a finding for this long.
 const JUMP_LASTS_MS: u64 = 600_000;
 /// Assumed maximum replication delay. A clock that is ahead by less cannot be detected.
-const LONGEST_WAY_MS: i64 = 10_000;
+const MAX_REPLICATION_DELAY_MS: i64 = 10_000;
 /// A transaction from the future by so much proves that the clocks differ.
 const CLOCK_TOLERANCE_MS: i64 = 1_000;
 /// More terms than this within the period mean that leaders do not last.
-const MOST_TERMS: usize = 3;
-const TERMS_PERIOD_MS: u64 = 900_000;
+const MAX_ELECTIONS: usize = 3;
+const ELECTION_WINDOW_MS: u64 = 900_000;
 
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
-pub struct Past {
+pub struct HealthHistory {
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
     members: BTreeMap<Sid, (Presence, u64)>,
     trends: limits::Trends,
@@ -109,7 +109,7 @@ impl Draft {
 
 /// Runs all health checks.
 #[must_use]
-pub fn assess(facts: &Facts, past: &mut Past) -> Health {
+pub fn assess(facts: &Facts, past: &mut HealthHistory) -> Health {
     let now = facts.now;
     let wall = |mono_ms: u64| now.wall_ms - now.mono_ms.saturating_sub(mono_ms) as i64;
     let members: Vec<MemberHealth> = match &facts.ensemble {
@@ -141,16 +141,17 @@ pub fn assess(facts: &Facts, past: &mut Past) -> Health {
         drafts.push(Draft { subject: concern.subject, ..draft });
     }
     drafts.extend(
-        facts.misfits.iter().filter_map(|misfit| other_host(misfit, facts.ensemble.as_ref()?)),
+        facts
+            .misfits
+            .iter()
+            .filter_map(|misfit| hostname_mismatch(misfit, facts.ensemble.as_ref()?)),
     );
-    drafts.extend(
-        facts.dropped.iter().map(|wish| {
-            Draft::new(Kind::Protection, Severity::Warning, wish.text(), wish.remedy())
-        }),
-    );
+    drafts.extend(facts.dropped.iter().map(|requested| {
+        Draft::new(Kind::Protection, Severity::Warning, requested.text(), requested.remedy())
+    }));
     if !facts.keeper_marks.is_empty() {
-        let what = keeper::text(&facts.keeper_marks);
-        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, keeper::REMEDY));
+        let what = clickhouse::text(&facts.keeper_marks);
+        drafts.push(Draft::new(Kind::KeeperZnodes, Severity::Warning, what, clickhouse::REMEDY));
     }
     drafts.extend(versions::newer_data(facts));
     drafts.extend(terms(facts));
@@ -206,8 +207,8 @@ fn own_role(facts: &Facts) -> ShownRole {
     }
 }
 
-fn patience_ms(facts: &Facts) -> u64 {
-    PATIENCE_MS.max(2 * facts.tick_ms)
+fn grace_period_ms(facts: &Facts) -> u64 {
+    GRACE_PERIOD_MS.max(2 * facts.tick_ms)
 }
 
 /// How long ago something was.
@@ -225,7 +226,7 @@ fn describe(
     facts: &Facts,
     ensemble: &EnsembleFacts,
     (sid, member): (Sid, &Member),
-    past: &mut Past,
+    past: &mut HealthHistory,
 ) -> MemberHealth {
     let is_self = sid == ensemble.me;
     let contact = ensemble.contacts.get(&sid);
@@ -290,7 +291,7 @@ fn presence(
     sid: Sid,
     learner: Option<&LearnerView>,
 ) -> (Presence, Option<u64>) {
-    let patience_ms = patience_ms(facts);
+    let grace_period_ms = grace_period_ms(facts);
     let contact = ensemble.contacts.get(&sid);
     if let Some(learner) = learner {
         // A learner says nothing while it waits for its leader or loads a snapshot, and nothing
@@ -298,7 +299,9 @@ fn presence(
         let is_asked = learner.is_synced && facts.service.is_serving;
         let silent_ms = waited_ms(facts, learner.heard_ms.max(facts.service.since_ms));
         return match learner {
-            _ if is_asked && silent_ms > patience_ms => (Presence::Missing, Some(learner.heard_ms)),
+            _ if is_asked && silent_ms > grace_period_ms => {
+                (Presence::Missing, Some(learner.heard_ms))
+            }
             _ if learner.is_synced => (Presence::Up, None),
             _ => (Presence::Joining, None),
         };
@@ -309,7 +312,8 @@ fn presence(
     // A member that comes back connects to voters only. So an observer knows who is gone only when
     // it has lost its leader, and has had the time to call the voters.
     let is_uninformed = !ensemble.config.is_voter(ensemble.me)
-        && (facts.service.is_serving || waited_ms(facts, facts.service.since_ms) <= patience_ms);
+        && (facts.service.is_serving
+            || waited_ms(facts, facts.service.since_ms) <= grace_period_ms);
     match contact {
         // The quorum connection is better evidence than the election connection.
         _ if ensemble.leader == Some(sid) && facts.service.is_serving => (Presence::Up, None),
@@ -320,7 +324,7 @@ fn presence(
         Some(contact) if is_leader && is_voter => {
             let asked_ms = ensemble.applicants.get(&sid).map_or(0, |one| one.first_ms);
             let since_ms = facts.service.since_ms.max(contact.changed_ms).max(asked_ms);
-            match waited_ms(facts, since_ms) > patience_ms {
+            match waited_ms(facts, since_ms) > grace_period_ms {
                 true => (Presence::Missing, None),
                 false => (Presence::Joining, None),
             }
@@ -329,7 +333,7 @@ fn presence(
         Some(contact) if is_electing && is_voter => {
             let is_silent =
                 contact.heard_ms.is_none_or(|heard_ms| heard_ms < facts.service.since_ms);
-            match is_silent && waited_ms(facts, facts.service.since_ms) > patience_ms {
+            match is_silent && waited_ms(facts, facts.service.since_ms) > grace_period_ms {
                 true => (Presence::Missing, contact.heard_ms),
                 false => (Presence::Up, None),
             }
@@ -394,7 +398,7 @@ fn writes(facts: &Facts) -> Option<Draft> {
 
 fn reactors(facts: &Facts) -> Option<Draft> {
     let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.awake_since_ms)))
-        .filter(|turn_ms| *turn_ms > PATIENCE_MS)?;
+        .filter(|turn_ms| *turn_ms > GRACE_PERIOD_MS)?;
     let severity = if turn_ms > LONG_MS { Severity::Critical } else { Severity::Warning };
     let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
                   the server if this persists";
@@ -422,8 +426,8 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
 }
 
 fn files(facts: &Facts) -> Option<Draft> {
-    let FileDamage { what, since_ms, repair } =
-        facts.file_damage.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
+    let FileCorruption { what, since_ms, repair } =
+        facts.file_corruption.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
     let lost = format!("a restart would lose data: {what}");
     let (severity, what, remedy) = match repair {
@@ -493,7 +497,7 @@ fn clock(facts: &Facts) -> Option<Draft> {
         if ahead_ms < -CLOCK_TOLERANCE_MS {
             return Some(draft(format!("the clock is {} behind the leader's", seconds(ahead_ms))));
         }
-        if ahead_ms > LONGEST_WAY_MS {
+        if ahead_ms > MAX_REPLICATION_DELAY_MS {
             return Some(draft(format!(
                 "the clock is {} ahead of the leader's",
                 seconds(ahead_ms)
@@ -507,15 +511,19 @@ fn clock(facts: &Facts) -> Option<Draft> {
 }
 
 /// Reports a certificate as long as its host is that of a member.
-fn other_host(misfit: &Misfit, ensemble: &EnsembleFacts) -> Option<Draft> {
+fn hostname_mismatch(misfit: &HostnameMismatch, ensemble: &EnsembleFacts) -> Option<Draft> {
     let mut members = ensemble
         .config
         .members
         .iter()
         .filter(|(_, member)| member.addresses.iter().any(|at| at.host == misfit.host));
     let (&sid, _) = members.next()?;
-    let draft =
-        Draft::new(Kind::CertificateHost, Severity::Warning, misfit_text(misfit), MISFIT_REMEDY);
+    let draft = Draft::new(
+        Kind::CertificateHost,
+        Severity::Warning,
+        hostname_mismatch_text(misfit),
+        HOSTNAME_REMEDY,
+    );
     // The host does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.of(sid) })
 }
@@ -526,14 +534,14 @@ fn terms(facts: &Facts) -> Option<Draft> {
         .terms_ms
         .iter()
         .copied()
-        .filter(|at_ms| age_ms(facts, *at_ms) < TERMS_PERIOD_MS)
+        .filter(|at_ms| age_ms(facts, *at_ms) < ELECTION_WINDOW_MS)
         .collect();
     let first_ms =
-        *recent.first().filter(|_| recent.len() > MOST_TERMS && facts.ensemble.is_some())?;
+        *recent.first().filter(|_| recent.len() > MAX_ELECTIONS && facts.ensemble.is_some())?;
     let what = format!(
         "the leader has changed {} times in {} minutes",
         recent.len(),
-        TERMS_PERIOD_MS / 60_000
+        ELECTION_WINDOW_MS / 60_000
     );
     let remedy =
         "check the leader's host, disk and network; the logs give the reason for each election";
@@ -544,8 +552,10 @@ fn terms(facts: &Facts) -> Option<Draft> {
 fn absence(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth) -> Draft {
     let (sid, address) = (member.sid, &member.address);
     let is_connected = ensemble.contacts.get(&sid).is_some_and(|contact| contact.is_connected);
-    let asks =
-        ensemble.applicants.get(&sid).is_some_and(|one| age_ms(facts, one.last_ms) < ASKS_AGAIN_MS);
+    let asks = ensemble
+        .applicants
+        .get(&sid)
+        .is_some_and(|one| age_ms(facts, one.last_ms) < MAX_NOTIFICATION_INTERVAL_MS);
     if ensemble.role == Role::Leading && is_connected && asks {
         let what = format!("server {sid} is running but cannot join the ensemble");
         let remedy = "check that server's health for the cause and the fix";
@@ -570,7 +580,7 @@ fn others(
             drafts.push(incompatible);
         } else if member.presence == Presence::Missing
             && has_quorum
-            && missing_ms >= patience_ms(facts)
+            && missing_ms >= grace_period_ms(facts)
         {
             let since_ms = facts.now.mono_ms.saturating_sub(missing_ms);
             drafts.push(absence(facts, ensemble, member).of(sid).since(since_ms));
@@ -579,7 +589,7 @@ fn others(
             ensemble.learners.iter().find(|learner| learner.sid == sid && learner.is_synced);
         let lags_since_ms = learner
             .and_then(|learner| learner.lags_since_ms)
-            .filter(|since_ms| waited_ms(facts, *since_ms) > patience_ms(facts));
+            .filter(|since_ms| waited_ms(facts, *since_ms) > grace_period_ms(facts));
         if let Some(since_ms) = lags_since_ms.filter(|_| member.presence == Presence::Up) {
             let what = format!(
                 "server {sid} has not acknowledged the last {} transactions",
@@ -644,7 +654,7 @@ mod tests {
             longest_turn_ms: 0,
             over_budget_since_ms: None,
             disk_full_since_ms: None,
-            file_damage: None,
+            file_corruption: None,
             is_log_held: false,
             write_waits_since_ms: None,
             usages: Vec::new(),
@@ -713,7 +723,7 @@ mod tests {
     }
 
     fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
-        let health = assess(facts, &mut Past::default());
+        let health = assess(facts, &mut HealthHistory::default());
         health
             .findings
             .iter()
@@ -735,7 +745,7 @@ mod tests {
             (member(Role::Following), "ok, follower"),
             (member(Role::Observing), "ok, observer"),
         ] {
-            let health = assess(&facts, &mut Past::default());
+            let health = assess(&facts, &mut HealthHistory::default());
             assert_eq!(health.findings, []);
             assert_eq!(
                 (health.summary().as_str(), health.worst(), health.is_ready()),
@@ -845,7 +855,7 @@ mod tests {
         }
         let full = assess(
             &Facts { disk_full_since_ms: Some(seconds_ago(9)), ..alone() },
-            &mut Past::default(),
+            &mut HealthHistory::default(),
         );
         assert_eq!(
             (full.serving, full.is_ready(), full.verdict_line().as_str()),
@@ -863,7 +873,7 @@ mod tests {
                 .insert(Sid(2), Contact { changed_ms: seconds_ago(20), ..Contact::default() });
         });
         assert_eq!(found(&missing), [(Kind::MemberMissing, Severity::Warning, Some(2))]);
-        let health = assess(&missing, &mut Past::default());
+        let health = assess(&missing, &mut HealthHistory::default());
         assert_eq!((health.findings[0].since_ms, health.missing()), (NOW.wall_ms - 20_000, 1));
         assert!(
             health.summary().starts_with("leader, but server 2 is missing (since "),
@@ -880,7 +890,7 @@ mod tests {
             ensemble.learners[0].lags_since_ms = Some(seconds_ago(4));
         });
         assert_eq!(found(&behind), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
-        assert_eq!(assess(&behind, &mut Past::default()).members[1].behind, Some(5));
+        assert_eq!(assess(&behind, &mut HealthHistory::default()).members[1].behind, Some(5));
         let differs = changed(member(Role::Leading), |_, ensemble| {
             ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters =
                 Some((0, vec![Sid(1), Sid(3)]));
@@ -917,7 +927,7 @@ mod tests {
             ensemble.contacts = [(Sid(2), gone.clone()), (Sid(3), gone.clone())].into();
         });
         assert_eq!(found(&isolated), [(Kind::NoQuorum, Severity::Critical, None)]);
-        let health = assess(&isolated, &mut Past::default());
+        let health = assess(&isolated, &mut HealthHistory::default());
         assert!(
             health
                 .summary()
@@ -930,7 +940,7 @@ mod tests {
             ("not serving requests", false)
         );
         let read_only = changed(isolated, |facts, _| facts.service.is_read_only = true);
-        let health = assess(&read_only, &mut Past::default());
+        let health = assess(&read_only, &mut HealthHistory::default());
         assert_eq!(
             (health.serving, health.role, health.is_ready()),
             (Serving::Reads, ShownRole::ReadOnly, true)
@@ -1008,7 +1018,7 @@ mod tests {
         assert_eq!(found(&waiting(1_500)), []);
         let told = changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
         for facts in [waiting(1_501), told] {
-            let mut past = Past::default();
+            let mut past = HealthHistory::default();
             let health = assess(&facts, &mut past);
             assert_eq!(found(&facts), [(Kind::WritesStalled, Severity::Critical, None)]);
             assert_eq!(
@@ -1035,7 +1045,7 @@ mod tests {
 
     #[test]
     fn a_finding_keeps_its_age_and_terms_are_counted() {
-        let mut past = Past::default();
+        let mut past = HealthHistory::default();
         let sick = changed(member(Role::Following), |facts, _| facts.clock.ahead_ms = Some(-5_000));
         let first = assess(&sick, &mut past).findings[0].since_ms;
         let later = Now { mono_ms: NOW.mono_ms + 7_000, wall_ms: NOW.wall_ms + 7_000 };

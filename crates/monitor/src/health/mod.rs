@@ -5,18 +5,19 @@
 
 mod assess;
 pub mod certificates;
+pub mod clickhouse;
 mod facts;
-pub mod keeper;
 mod ports;
 mod text;
 mod units;
 
 pub use assess::{
-    MEMBER_FILES_REMEDY, MISFIT_REMEDY, Past, assess, member_files_text, misfit_text,
+    HOSTNAME_REMEDY, HealthHistory, MEMBER_FILES_REMEDY, assess, hostname_mismatch_text,
+    member_files_text,
 };
 pub use facts::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileDamage, Limit, Repair, ServiceFacts, SyncFacts,
-    Usage,
+    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Limit, Repair, ServiceFacts,
+    SyncFacts, Usage,
 };
 pub use ports::{Port, PortTls};
 pub use text::shown_time;

@@ -16,56 +16,56 @@
 //! | `leading` | leader or standalone server: sessions, proposals and commits |
 //! | `preparer`, `ephemerals` | how a leader turns writes into transactions |
 //! | `learning` | a follower or observer: writes go to the leader |
-//! | `keeping` | keeping clients connected during a failover |
-//! | `reading` | read-only mode |
-//! | `handing_over` | requests during a leadership transfer |
+//! | `failover` | keeping clients connected during a failover |
+//! | `read_only` | read-only mode |
+//! | `leadership_transfer` | requests during a leadership transfer |
 //! | `reloading` | exporting and importing sessions for a reload |
-//! | `turns` | fair scheduling of heavy writes |
+//! | `scheduler` | fair scheduling of heavy writes |
 //! | `expiry` | when sessions expire |
 //! | `local` | sessions that only this server knows |
-//! | `returning` | clients that resume their sessions |
+//! | `reconnect` | clients that resume their sessions |
 //! | `cxids` | matching transactions to client requests |
 //! | `incoming` | validating transactions from other servers |
 //!
 //! [`oxkeeper_zab::Peer`] decides who leads and what is committed.
 
+mod clickhouse;
 mod clients;
 mod cxids;
 mod downgrade;
 mod encoder;
 mod ephemerals;
 mod expiry;
-mod handing_over;
+mod failover;
 mod in_flight;
 mod incoming;
 mod interface;
-mod keeper;
-mod keeping;
+mod leadership_transfer;
 mod leading;
 mod learning;
 mod local;
 mod outputs;
 mod preparer;
-mod reading;
+mod read_only;
+mod reconnect;
 mod reloading;
-mod returning;
 mod role;
-mod turns;
+mod scheduler;
 
 pub use interface::{CoreCounts, CoreOptions, Input, LocalSessions, Output};
-pub use turns::Slices;
+pub use scheduler::Slices;
 
 use self::clients::Clients;
 use self::cxids::Cxids;
 use self::expiry::SessionClock;
-use self::handing_over::Held;
+use self::failover::Failover;
 use self::in_flight::{Awaits, InFlight};
-use self::keeping::Keeping;
+use self::leadership_transfer::Held;
 use self::leading::LearnerRequest;
 use self::learning::Learning;
 use self::outputs::Outputs;
 use self::role::Role;
-use self::turns::Turns;
+use self::scheduler::WriteScheduler;
 use crate::apply::{Commit, Origin, Outcome};
 use crate::inbox::Item;
 use crate::prepare::{OverQuota, refusal};
@@ -87,9 +87,9 @@ pub struct Core {
     role: Role,
     /// Clients of a learner, and on a leader those kept across its election.
     clients: Clients,
-    keeping: Keeping,
+    failover: Failover,
     cxids: Cxids,
-    dialect: Arc<crate::keeper::Dialect>,
+    dialect: Arc<crate::clickhouse::Dialect>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
     /// When reads are served if no leader is found before, in monotonic milliseconds.
@@ -102,7 +102,7 @@ pub struct Core {
     /// bounds them, too.
     held: Vec<Held>,
     slices: Slices,
-    turns: Turns,
+    turns: WriteScheduler,
     clock: SessionClock,
     /// [`Core::work`], without the part that the current leader's preparer counts.
     work: u64,
@@ -144,7 +144,7 @@ impl Core {
             zab,
             role: Role::Looking,
             clients: Clients::default(),
-            keeping: Keeping::default(),
+            failover: Failover::default(),
             cxids: Cxids::default(),
             dialect: Arc::default(),
             local: SessionTracker::new(options.tick_ms),
@@ -152,8 +152,8 @@ impl Core {
             next_session: SessionId::first(options.sid, now.wall_ms as u64),
             in_flight: VecDeque::new(),
             held: Vec::new(),
-            slices: Slices::USUAL,
-            turns: Turns::default(),
+            slices: Slices::DEFAULT,
+            turns: WriteScheduler::default(),
             clock: SessionClock::default(),
             work: 0,
             over_quota: Vec::new(),
@@ -172,8 +172,8 @@ impl Core {
         self.checks_eagerly = on;
     }
 
-    /// Replaces [`Slices::USUAL`]. With small slices, the short writes of a test exercise the code
-    /// for heavy ones.
+    /// Replaces [`Slices::DEFAULT`]. With small slices, the short writes of a test exercise the
+    /// code for heavy ones.
     pub fn set_slices(&mut self, slices: Slices) {
         self.slices = slices;
     }
@@ -236,7 +236,7 @@ impl Core {
 
     /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
     /// with the bytes that their paths take now, and the limit. Only a leader counts them.
-    pub fn crowded_sessions(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
+    pub fn sessions_near_ephemeral_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().crowded())
     }
 
@@ -320,7 +320,7 @@ impl Core {
     fn handle_in_turn(&mut self, now: Now, tree: &Tree, input: Input) {
         if !self.zab.is_draining() {
             self.dispatch(now, tree, input);
-        } else if let Some(input) = self.hold_back(input) {
+        } else if let Some(input) = self.defer_during_transfer(input) {
             self.dispatch(now, tree, input);
         }
         self.finish_input(now, tree);
@@ -374,7 +374,7 @@ impl Core {
                 self.log_synced(now, through);
             }
             Input::LogRefused { from } => self.withdraw(now, tree, from),
-            Input::SpaceIsBack => self.accept_writes_again(),
+            Input::DiskSpaceAvailable => self.accept_writes_again(),
             Input::Applied { through } => {
                 if let Role::Leading(leader) = &mut self.role {
                     leader.preparer.applied(through);
@@ -408,7 +408,7 @@ impl Core {
             Input::Packet { link, packet } => self.packet(at, link, packet),
             Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
             Input::Progress { link } => self.zab.handle(at, Zab::Progress { link }),
-            Input::CutRefused => self.zab.handle(at, Zab::CutRefused),
+            Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
             Input::Oracle { says } => self.zab.handle(at, Zab::Oracle { says }),
@@ -617,7 +617,7 @@ impl Core {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
             },
-            ClientEvent::Disowned { session } => self.clients.disown(session),
+            ClientEvent::Disowned { session } => self.clients.mark_moved(session),
             ClientEvent::Moved { session } => self.session_moved(session),
             ClientEvent::Revalidate { link, session, timeout_ms } => {
                 self.learner_request(
@@ -691,7 +691,7 @@ impl Core {
 
 /// Takes the next free session id. Ids begin with the time of the start, but clocks may be set
 /// back, so a living session may already have one of them.
-fn draw_session(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
+fn allocate_session_id(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
     while *next == SessionId::NONE || is_taken(*next) {
         *next = next.next();
     }

@@ -19,35 +19,35 @@
 //!
 //! [`crate::flow`] decides what has to wait.
 
+mod admin;
 mod authentication;
 mod backlog;
+mod clickhouse;
 mod connections;
 mod events;
 mod handshake;
-mod keeper;
-mod leases;
+mod lease;
 mod liveness;
 mod long_frames;
-mod on_call;
 mod reloading;
 mod replies;
 mod requests;
 mod sending;
+pub mod session_listener;
 mod slow;
 mod statistics;
 mod waiting;
-pub mod witness;
 
-pub use authentication::LoginStep;
+pub use admin::{AdminRequest, closer, is_closer};
+pub use authentication::SaslStep;
 pub use long_frames::LongFrame;
-pub use on_call::{Inquiry, closer, is_closer};
 pub use slow::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};
 
 use crate::audit::Auditor;
 use crate::blocks::Blocks;
 use crate::core::Input;
-use crate::flow::pace::{self, Pace};
+use crate::flow::time_slice::{self, TimeSlice};
 use crate::flow::{FlowControl, Retained, Wait};
 use crate::frame::{self, Gap};
 use crate::inbox::{FrontShared, Inbox, Service};
@@ -58,16 +58,16 @@ use authentication::Exchanges;
 use connections::{Connection, Connections, Stage};
 use core::net::SocketAddr;
 use events::Runs;
-use leases::LeaseView;
+use lease::LeaseView;
 use oxkeeper_auth::Schemes;
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::SessionId;
-use oxkeeper_tree::{Near, Tree};
+use oxkeeper_tree::{ParentCache, Tree};
 use std::cell::RefCell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use waiting::Lobby;
+use waiting::ConnectQueue;
 
 /// Size of the length field of a frame.
 const LENGTH_BYTES: usize = 4;
@@ -148,25 +148,25 @@ pub struct Front {
     options: FrontOptions,
     connections: Connections,
     service: Service,
-    lobby: Lobby,
+    lobby: ConnectQueue,
     lease: LeaseView,
     flow: FlowControl,
-    pace: Pace,
+    pace: TimeSlice,
     submissions: Vec<Input>,
     runs: Runs,
     exchanges: Exchanges,
-    keeper: keeper::Keeper,
-    on_call: on_call::OnCall,
+    keeper: clickhouse::Keeper,
+    on_call: admin::AdminState,
     stats: FrontStats,
     logs: Logs,
-    gates: Gates,
+    gates: LogLimiters,
     scratch: Scratch,
 }
 
 /// The optional logs of what clients do.
 struct Logs {
     audit: Option<Auditor>,
-    witness: Option<Arc<dyn witness::Witness>>,
+    session_listener: Option<Arc<dyn session_listener::SessionListener>>,
     /// Slower requests are logged.
     slow_above_ms: u64,
 }
@@ -181,12 +181,12 @@ struct Scratch {
     /// The shared parts of the current reply.
     gaps: Vec<Gap>,
     /// The parent of the znode that was read last.
-    near: RefCell<Near>,
+    near: RefCell<ParentCache>,
 }
 
 /// Rate limiters for the log messages about rejections that ZooKeeper would not make.
 #[derive(Default)]
-struct Gates {
+struct LogLimiters {
     multi_read: LogLimiter,
     frame: LogLimiter,
     identities: LogLimiter,
@@ -230,17 +230,17 @@ impl Front {
             options,
             connections: Connections::default(),
             service,
-            lobby: Lobby::default(),
+            lobby: ConnectQueue::default(),
             lease: LeaseView::default(),
-            pace: Pace::default(),
+            pace: TimeSlice::default(),
             submissions: Vec::new(),
             runs: Runs::default(),
             exchanges: Exchanges::default(),
             keeper: Default::default(),
             on_call: Default::default(),
             stats: FrontStats::default(),
-            logs: Logs { audit: None, witness: None, slow_above_ms: u64::MAX },
-            gates: Gates::default(),
+            logs: Logs { audit: None, session_listener: None, slow_above_ms: u64::MAX },
+            gates: LogLimiters::default(),
             scratch: Scratch::default(),
         }
     }
@@ -296,7 +296,7 @@ impl Front {
     /// Gives the front the monotonic clock in microseconds, so that it works in slices. The caller
     /// must then serve [`Front::has_backlog`].
     pub fn use_clock(&mut self, clock: fn() -> u64) {
-        self.pace = Pace::new(clock);
+        self.pace = TimeSlice::new(clock);
     }
 
     /// Begins the slice of a connection.
@@ -345,7 +345,7 @@ impl Front {
         out: &mut Vec<u8>,
     ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
-        self.pace.spend(1 + bytes.len() / pace::EFFORT_BYTES);
+        self.pace.spend(1 + bytes.len() / time_slice::EFFORT_BYTES);
         let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
@@ -363,7 +363,7 @@ impl Front {
     /// Removes a connection that is gone.
     pub fn closed(&mut self, slot: u32) {
         if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
-            self.tell_witness(slot, witness::Sighting::Disconnected);
+            self.notify_session_listener(slot, session_listener::SessionEvent::Disconnected);
         }
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];

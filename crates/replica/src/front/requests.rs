@@ -6,8 +6,8 @@
 
 use super::{Context, Flow, Front, HEADER_BYTES, Outlets, Stage};
 use crate::core::Input;
-use crate::flow::pace::{COSTLY, EFFORT_BYTES};
-use crate::flow::{Pressure, forecast};
+use crate::flow::time_slice::{COSTLY, EFFORT_BYTES};
+use crate::flow::{Pressure, cost};
 use crate::frame;
 use crate::inbox::{Answered, Service};
 use crate::java_address::JavaAddress;
@@ -27,7 +27,7 @@ const REQUEST_HEADER_BYTES: usize = 8;
 const WATCHES_PART_BYTES: usize = 32 << 10;
 /// A very long SetWatches is split into larger parts, at least this fraction of the remainder,
 /// since each split moves the rest.
-const MOST_WATCHES_PARTS: usize = 32;
+const MAX_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
 #[derive(Clone, Copy)]
@@ -57,7 +57,7 @@ impl Front {
         if !self.schemes.admits(&self.connections[slot as usize].identities)
             && !matches!(op, OpCode::AUTH | OpCode::SASL)
         {
-            return self.refuse_stranger(context, xid);
+            return self.reject_unauthenticated(context, xid);
         }
         let flags;
         if self.may_be_keepers(slot, op, body) {
@@ -67,7 +67,7 @@ impl Front {
             op = translated;
             if op == OpCode::KEEPER_FLAGS {
                 // The answer is decided now, although the read may be parked.
-                flags = [self.keeper_mark(slot).0];
+                flags = [self.keeper_features(slot).0];
                 body = &flags;
             }
         }
@@ -133,7 +133,7 @@ impl Front {
     fn park(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
         let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
         let connection = &self.connections[slot as usize];
-        let reply_bytes = forecast::reply_bytes(context.tree, connection.session, op.into(), body);
+        let reply_bytes = cost::reply_bytes(context.tree, connection.session, op.into(), body);
         self.pace.spend(body.len() / EFFORT_BYTES);
         let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
         let read = Parked { xid, op, body: body.to_vec(), identities, received_ms };
@@ -294,7 +294,10 @@ impl Front {
         }));
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
-            self.tell_witness(context.slot, super::witness::Sighting::Closed);
+            self.notify_session_listener(
+                context.slot,
+                super::session_listener::SessionEvent::Closed,
+            );
             return Flow::Pause;
         }
         self.check_credit(context.slot)
@@ -314,7 +317,7 @@ impl Front {
                 break;
             };
             let (out, arrived_ms) = (outlets.out(slot), read.received_ms);
-            let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MOST_WATCHES_PARTS);
+            let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
                 && let Some(part) = cut_watches(read.op, &mut read.body, part_bytes)
             {

@@ -2,7 +2,7 @@
 //! through their reconnect back-off. The connection limits bound the queue. An entry is dropped
 //! when its client disconnects or its session timeout passes.
 
-use super::leases::Admission;
+use super::lease::Admission;
 use super::{Context, Flow, Front, Outlets, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::{ConnId, Now};
@@ -13,13 +13,13 @@ use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
 /// Clients admitted per batch, so that a reconnect storm does not delay connected ones.
-const LET_IN_AT_ONCE: usize = 64;
+const ADMIT_BATCH: usize = 64;
 /// How long clients wait for the throttle before they are looked at again, milliseconds.
 const THROTTLED_MS: u64 = 10;
 
 /// The connections that wait for a leader.
 #[derive(Default)]
-pub(super) struct Lobby {
+pub(super) struct ConnectQueue {
     /// Oldest first. Some may be closed.
     waiting: VecDeque<ConnId>,
     /// Whether they are admitted: the history of the current leader is applied.
@@ -28,7 +28,7 @@ pub(super) struct Lobby {
     throttled_until_ms: Option<u64>,
 }
 
-impl Lobby {
+impl ConnectQueue {
     pub fn set_open(&mut self, is_open: bool) {
         self.is_open = is_open;
     }
@@ -69,7 +69,7 @@ impl Front {
     /// Handles a batch of the connect requests that waited for a leader. Those over the connection
     /// throttle wait longer instead of being rejected, since the server itself caused the burst.
     #[inline]
-    pub(super) fn let_in(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+    pub(super) fn admit_waiting(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
         self.lobby.throttled_until_ms = None;
         if !self.lobby.waiting.is_empty() {
             self.let_waiting_in(now, tree, outlets);
@@ -119,7 +119,7 @@ impl Front {
                 outlets.close(id.slot);
             }
             count += 1;
-            if count == LET_IN_AT_ONCE {
+            if count == ADMIT_BATCH {
                 unpoisoned(self.shared.inbox.lock()).items.push(Item::LetIn);
                 return;
             }

@@ -11,16 +11,16 @@ use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Mark, Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::shared::Shared;
 use oxkeeper_tree::watches::Kinds;
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 
 /// The version that this release writes.
 pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"OXRELOAD";
 /// Upper bound on timestamps. No clock reaches it, and sums of such values do not overflow.
-const LATEST_MS: u64 = 1 << 60;
+const MAX_TIME_MS: u64 = 1 << 60;
 
 /// Returns whether this release reads a version.
-pub fn understands(version: u32) -> bool {
+pub fn supports_version(version: u32) -> bool {
     (1..=VERSION).contains(&version)
 }
 
@@ -29,7 +29,7 @@ pub fn understands(version: u32) -> bool {
 pub enum FormatError {
     /// The magic number is wrong.
     #[error("the reload state has an unrecognized format")]
-    Foreign,
+    BadMagic,
     /// This release does not support the format version.
     #[error(
         "the reload state has version {0}, but this binary supports only up to {VERSION}: restart \
@@ -66,9 +66,9 @@ impl State {
     /// # Errors
     /// The bytes are something else, or of another version.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::Foreign)?);
+        let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::BadMagic)?);
         let version = input.u32()?;
-        if !understands(version) {
+        if !supports_version(version) {
             return Err(FormatError::Version(version));
         }
         let mut state = input.state(version)?;
@@ -86,8 +86,8 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.u64(state.stopped_ms);
         self.i64(state.server);
         match state.serving {
-            Serving::Nobody => self.u8(0),
-            Serving::Alone => self.u8(1),
+            Serving::NotServing => self.u8(0),
+            Serving::Standalone => self.u8(1),
             Serving::ReadOnly => self.u8(2),
             Serving::Member(tenure) => {
                 self.u8(3);
@@ -112,7 +112,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.i64(session.0);
             out.i32(*timeout_ms);
         });
-        self.list(&state.bars, |out, (session, until_ms)| {
+        self.list(&state.bans, |out, (session, until_ms)| {
             out.i64(session.0);
             out.u64(*until_ms);
         });
@@ -152,9 +152,9 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             connection.is_by_secure_port,
             connection.knows_read_only,
             connection.has_left,
-            connection.is_login_over,
+            connection.is_sasl_finished,
             connection.is_resumed,
-            connection.has_strayed,
+            connection.is_superseded,
         ]);
         self.u32(connection.offered);
         self.list(&connection.identities, |out, identity| {
@@ -254,7 +254,7 @@ impl<'a> Decoder<'a> {
                 })
             })?,
             heard: self.list(|input| Ok((input.session()?, input.i32()?)))?,
-            bars: self.list(|input| Ok((input.session()?, input.time()?)))?,
+            bans: self.list(|input| Ok((input.session()?, input.time()?)))?,
             connections: self.connections(version, &mut paths)?,
             paths,
             extra: self.bytes()?.to_vec(),
@@ -263,10 +263,10 @@ impl<'a> Decoder<'a> {
 
     fn serving(&mut self) -> Decoded<Serving> {
         Ok(match self.u8()? {
-            0 => Serving::Nobody,
-            1 => Serving::Alone,
+            0 => Serving::NotServing,
+            1 => Serving::Standalone,
             2 => Serving::ReadOnly,
-            3 => Serving::Member(Tenure {
+            3 => Serving::Member(ServingState {
                 epoch: self.i64()?,
                 confirmed_ms: self.time()?,
                 base_ms: self.time_or_never()?,
@@ -299,8 +299,14 @@ impl<'a> Decoder<'a> {
         let (peer, session, timeout_ms) = (self.address()?, self.session()?, self.i32()?);
         let (deadline_ms, since, established_ms) =
             (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
-        let [is_by_secure_port, knows_read_only, has_left, is_login_over, is_resumed, has_strayed] =
-            self.flags()?;
+        let [
+            is_by_secure_port,
+            knows_read_only,
+            has_left,
+            is_sasl_finished,
+            is_resumed,
+            is_superseded,
+        ] = self.flags()?;
         Ok(Connection {
             peer,
             session,
@@ -311,9 +317,9 @@ impl<'a> Decoder<'a> {
             is_by_secure_port,
             knows_read_only,
             has_left,
-            is_login_over,
+            is_sasl_finished,
             is_resumed,
-            has_strayed,
+            is_superseded,
             offered: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
@@ -394,11 +400,11 @@ impl<'a> Decoder<'a> {
     }
 
     fn time(&mut self) -> Decoded<u64> {
-        Some(self.u64()?).filter(|ms| *ms <= LATEST_MS).ok_or(FormatError::Invalid("time"))
+        Some(self.u64()?).filter(|ms| *ms <= MAX_TIME_MS).ok_or(FormatError::Invalid("time"))
     }
 
     fn time_or_never(&mut self) -> Decoded<u64> {
-        let is_valid = |ms: &u64| *ms <= LATEST_MS || *ms == u64::MAX;
+        let is_valid = |ms: &u64| *ms <= MAX_TIME_MS || *ms == u64::MAX;
         Some(self.u64()?).filter(is_valid).ok_or(FormatError::Invalid("time"))
     }
 

@@ -7,7 +7,7 @@ use oxkeeper_auth::Identity;
 use oxkeeper_proto::collections::HashSet;
 use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
 use oxkeeper_tree::watches::Kinds;
-use oxkeeper_zab::Tenure;
+use oxkeeper_zab::ServingState;
 use std::fmt;
 
 /// The sessions and connections of a server that has stopped for a reload.
@@ -30,7 +30,7 @@ pub struct State {
     /// Sessions that it has heard from and not reported to the leader, with their timeouts.
     pub heard: Vec<(SessionId, i32)>,
     /// Sessions that an operator is closing, each with the time until which reconnects are banned.
-    pub bars: Vec<(SessionId, u64)>,
+    pub bans: Vec<(SessionId, u64)>,
     /// The paths that the connections watch.
     pub paths: Paths,
     /// The connections.
@@ -52,7 +52,7 @@ impl State {
     /// Returns the transaction at which the new process has to stop its recovery; `None` if no
     /// client depends on that.
     pub fn applied(&self) -> Option<Milestone> {
-        (self.serving != Serving::Nobody).then_some(self.last)
+        (self.serving != Serving::NotServing).then_some(self.last)
     }
 }
 
@@ -85,13 +85,13 @@ impl Paths {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serving {
     /// As a member without a leader and without sessions.
-    Nobody,
+    NotServing,
     /// As a standalone server.
-    Alone,
+    Standalone,
     /// As a member without a leader that answers reads.
     ReadOnly,
     /// As a leader, follower or observer.
-    Member(Tenure),
+    Member(ServingState),
 }
 
 /// A session with its deadline.
@@ -145,11 +145,11 @@ pub struct Connection {
     /// Whether the client has closed its side.
     pub has_left: bool,
     /// Whether it has had its one SASL exchange, successful or not.
-    pub is_login_over: bool,
+    pub is_sasl_finished: bool,
     /// Whether it has resumed its session, so that its xids are not used as cxids.
     pub is_resumed: bool,
     /// Whether its session has written through another server since it last wrote here.
-    pub has_strayed: bool,
+    pub is_superseded: bool,
     /// The extensions of the protocol that it was offered, one bit each.
     pub offered: u32,
     /// The client's identities, in the order that `whoAmI` shows.

@@ -1,7 +1,7 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
 
 use super::{
-    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, damaged, find_tail, packing,
+    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, find_tail, packing,
     read_tail,
 };
 use crate::chunk::Chunk;
@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// The most bytes of the sections behind the body, also with a digest in text form (version 1).
-const LONGEST_TAIL_BYTES: usize = 1024;
+const MAX_TAIL_BYTES: usize = 1024;
 /// The size of a reader's chunk. At most four are in flight.
 const CHUNK_BYTES: usize = 512 << 10;
 /// The number of decoded pieces that wait for their reader.
@@ -23,10 +23,10 @@ const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
 /// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
 /// The longest block of any writer. Java's are 32 KiB.
-const LONGEST_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
+const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
 fn ended() -> io::Error {
-    damaged("the snapshot is truncated")
+    corrupt("the snapshot is truncated")
 }
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
@@ -137,7 +137,7 @@ impl SnapshotReader {
         })?;
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {
-            return Err(damaged("the snapshot has a bad magic number, expected ZKSN"));
+            return Err(corrupt("the snapshot has a bad magic number, expected ZKSN"));
         }
         reader.header_rest.copy_from_slice(&header[4..]);
         Ok(reader)
@@ -211,9 +211,9 @@ impl SnapshotReader {
     pub fn finish(mut self) -> io::Result<SnapshotEnd> {
         let sum = self.sum();
         let mut tail = Vec::new();
-        (&mut self).take(LONGEST_TAIL_BYTES as u64).read_to_end(&mut tail)?;
+        (&mut self).take(MAX_TAIL_BYTES as u64).read_to_end(&mut tail)?;
         read_tail(sum, &tail)
-            .map_err(|reason| damaged(format!("the snapshot is corrupt: {reason}")))
+            .map_err(|reason| corrupt(format!("the snapshot is corrupt: {reason}")))
     }
 }
 
@@ -302,12 +302,12 @@ impl<R: BufRead> SnappyReader<R> {
 
     /// Decompresses the next block. Returns false at the end of the file.
     fn next_block(&mut self) -> io::Result<bool> {
-        let broken = |_| damaged("a block of the compressed snapshot is corrupt");
+        let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
         if !self.begun {
             let mut header = [0; SNAPPY_HEADER.len()];
             self.bytes.read_exact(&mut header).map_err(|_| ended())?;
             if header[..8] != SNAPPY_MAGIC {
-                return Err(damaged("the snapshot has an invalid snappy-java header"));
+                return Err(corrupt("the snapshot has an invalid snappy-java header"));
             }
             self.begun = true;
         }
@@ -324,16 +324,16 @@ impl<R: BufRead> SnappyReader<R> {
                 continue;
             }
             let length = u32::from_be_bytes(length) as usize;
-            if length > LONGEST_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!(
+            if length > MAX_SNAPPY_BLOCK_BYTES {
+                return Err(corrupt(format!(
                     "compressed snappy block is too large: {length} bytes"
                 )));
             }
             self.packed.resize(length, 0);
             self.bytes.read_exact(&mut self.packed).map_err(|_| ended())?;
             let unpacked = snap::raw::decompress_len(&self.packed).map_err(broken)?;
-            if unpacked > LONGEST_SNAPPY_BLOCK_BYTES {
-                return Err(damaged(format!(
+            if unpacked > MAX_SNAPPY_BLOCK_BYTES {
+                return Err(corrupt(format!(
                     "uncompressed snappy block is too large: {unpacked} bytes"
                 )));
             }

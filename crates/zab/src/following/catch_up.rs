@@ -3,11 +3,11 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
-use crate::feeding::Feeding;
 use crate::history::Lookup;
 use crate::lineage::compare_epochs;
+use crate::observer_master::ObserverMaster;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{self, Answer, Heartbeat, Packet, PacketKind};
+use crate::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind};
 use crate::peer::LearnerPort;
 use crate::shared::{Reason, Shared, epoch_zxid};
 use log::{info, warn};
@@ -59,7 +59,7 @@ impl Following {
                 // before it. It lacks nothing, but the snapshot here cannot be truncated.
                 let cuts_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
                 let committed = shared.history.last_committed_on_disk();
-                if !self.is_upstream_ours
+                if !self.is_upstream_oxkeeper
                     && (cuts_snapshot(self.reported)
                         || committed.is_some_and(|committed| cuts_snapshot(committed.zxid)))
                 {
@@ -73,7 +73,7 @@ impl Following {
                 if !self.is_observer
                     && committed.is_some_and(|committed| committed.zxid > packet.zxid)
                 {
-                    self.check_committed(shared, Answer::Lacks)?;
+                    self.check_committed(shared, HistoryMatch::Lacks)?;
                 }
                 // `one-history`: if the transaction at the cut is not the leader's, neither is
                 // what precedes it.
@@ -128,7 +128,7 @@ impl Following {
         let has_tail =
             shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
         has_tail
-            && !self.is_upstream_ours
+            && !self.is_upstream_oxkeeper
             && !self.wants_snapshot
             && self.common.is_none()
             && !shared.is_replacing()
@@ -218,7 +218,7 @@ impl Following {
                 self.up_to_date(
                     now_ms,
                     shared,
-                    Heartbeat::decode(packet.data.as_deref()).unwrap_or_default(),
+                    LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default(),
                 );
                 Ok(())
             }
@@ -242,7 +242,7 @@ impl Following {
         }
         self.cut_tail(shared);
         // Every later release sends its configuration here.
-        shared.is_upstream_3_4 = !self.is_upstream_ours && packet.data.is_none();
+        shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {
             shared.adopt_proposed(config.clone());
@@ -255,13 +255,13 @@ impl Following {
 
     /// Returns whether the leader's history, as far as it has arrived, holds what is committed
     /// here.
-    fn compare_committed(&self, shared: &Shared) -> Answer {
+    fn compare_committed(&self, shared: &Shared) -> HistoryMatch {
         let Some(committed) = shared.history.last_committed_on_disk() else {
-            return Answer::Unknown;
+            return HistoryMatch::Unknown;
         };
         match shared.history.seek(committed.zxid) {
-            Lookup::At(mark) if mark.differs(committed.mark) => Answer::Lacks,
-            Lookup::Absent | Lookup::Beyond => Answer::Lacks,
+            Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
+            Lookup::Absent | Lookup::Beyond => HistoryMatch::Lacks,
             Lookup::At(_) | Lookup::Earlier => {
                 compare_epochs(&shared.history, self.begin, committed.zxid)
             }
@@ -281,7 +281,7 @@ impl Following {
         self.acknowledge(shared);
     }
 
-    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: Heartbeat) {
+    fn up_to_date(&mut self, now_ms: u64, shared: &mut Shared, terms: LeaderFlags) {
         debug_assert!(!shared.is_replacing(), "staged-until-complete");
         // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
@@ -300,12 +300,12 @@ impl Following {
             "Up to date with leader {} in epoch {:x} at {}",
             self.upstream.sid.0, self.epoch, self.committed
         );
-        self.take_terms(now_ms, shared, terms);
+        self.apply_leader_flags(now_ms, shared, terms);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
         if let Some(link) =
             self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
         {
-            self.feeding = Some(Feeding::begin(now_ms, shared, self.epoch, link));
+            self.feeding = Some(ObserverMaster::begin(now_ms, shared, self.epoch, link));
             shared.outputs.push_back(Output::Peer(PeerStep::Listen {
                 on: true,
                 port: LearnerPort::Observers,

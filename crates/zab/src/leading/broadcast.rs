@@ -8,7 +8,7 @@ use crate::learner::{Learner, Stage};
 use crate::output::{ClientEvent, Output, PeerStep};
 use crate::packet::{Packet, PacketKind, RequestData};
 use crate::quorum::{Quorum, Sid};
-use crate::shared::{HANDED_OVER, Reason, Shared, epoch_of};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of};
 use bytes::Bytes;
 use oxkeeper_proto::ZooKeeperVersion::V3_4;
 use oxkeeper_proto::{SessionId, Zxid, mutant};
@@ -33,7 +33,7 @@ impl Leading {
         // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
         // a follower. The request goes to the successor instead.
         if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
-            return Err(HANDED_OVER);
+            return Err(LEADERSHIP_TRANSFERRED);
         }
         // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
         let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
@@ -222,7 +222,7 @@ impl Leading {
     /// See [`crate::Peer::announce_move`].
     pub fn announce_move(&self, shared: &mut Shared, session: SessionId, owner: Option<LinkId>) {
         let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
-        for learner in others.filter(|l| l.takes_probes && l.stage == Stage::Serving) {
+        for learner in others.filter(|l| l.supports_probes && l.stage == Stage::Serving) {
             let data = Bytes::copy_from_slice(&session.0.to_be_bytes());
             shared.send(learner.link, Packet::with_data(PacketKind::MOVED, Zxid(-1), data));
         }

@@ -7,7 +7,7 @@ use crate::history::{History, Lookup};
 use crate::learner::{CatchUpTarget, Learner, Stage};
 use crate::lineage::compare_histories;
 use crate::output::{Output, PeerStep, RoleChange};
-use crate::packet::{Answer, Packet, PacketKind, Past};
+use crate::packet::{HistoryMatch, HistorySummary, Packet, PacketKind};
 use crate::shared::{Reason, Shared, epoch_zxid};
 use crate::waiting::{JoinStep, Obstacle};
 use log::info;
@@ -18,7 +18,7 @@ const MAX_EPOCH: i64 = i32::MAX as i64;
 
 /// The size of `first_links` from which only members are added. A server outside the configuration
 /// can claim any server id, so the map would otherwise grow without bound.
-const MOST_FIRST_LINKS: usize = 1024;
+const MAX_FIRST_LINKS: usize = 1024;
 
 impl Leading {
     /// Handles a learner's first packet.
@@ -39,7 +39,7 @@ impl Leading {
         // ZooKeeper server needs no record, since it disconnects its clients on losing the link.
         let is_remembered = shared.config.members.contains_key(&learner.sid)
             || self.first_links.contains_key(&learner.sid)
-            || learner.is_ours && self.first_links.len() < MOST_FIRST_LINKS;
+            || learner.is_oxkeeper && self.first_links.len() < MAX_FIRST_LINKS;
         if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }
@@ -73,9 +73,9 @@ impl Leading {
         // epoch, and would be unable to join after an election, too. So a leader that serves
         // resigns only for a learner that has described its history, and whose history fits this
         // one.
-        let is_of_this_history = |past: &Past| {
+        let is_of_this_history = |past: &HistorySummary| {
             past.current <= self.epoch
-                && compare_histories(&shared.history, past, true) != Answer::Lacks
+                && compare_histories(&shared.history, past, true) != HistoryMatch::Lacks
         };
         !self.is_established()
             || learner.past.as_ref().is_some_and(is_of_this_history)
@@ -295,7 +295,7 @@ impl Leading {
         let learner = &mut self.learners[at];
         learner.stage = Stage::CaughtUp;
         let limit_ms = shared.ticks_ms(shared.options.sync_limit);
-        if learner.is_ours && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
+        if learner.is_oxkeeper && learner.unacknowledged.is_older_than(now_ms, limit_ms) {
             learner.backlog_end = self.last_proposed;
         }
         learner.unacknowledged.restart(now_ms);
@@ -331,7 +331,7 @@ impl Leading {
         // A configuration that an earlier leader proposed is committed with the initial history.
         self.is_deposed = !self.activate(shared, shared.last_seen().clone(), self.initial);
         shared.share_quorums();
-        shared.vitals.lock().lead(self.epoch, self.elected_ms);
+        shared.leases.lock().lead(self.epoch, self.elected_ms);
         self.update_leases(now_ms, shared);
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
         for at in 0..self.learners.len() {

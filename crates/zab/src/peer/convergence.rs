@@ -2,10 +2,10 @@
 //! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
+use crate::lease::timeout::HEARTBEAT_MS;
 use crate::notification::Notification;
 use crate::quorum::Sid;
 use crate::shared::{LEADER_TIMED_OUT, Reason};
-use crate::silence::HEARTBEAT_MS;
 use crate::waiting::JoinStep;
 use oxkeeper_proto::mutant;
 
@@ -76,7 +76,9 @@ impl Peer {
             }
             // The link has timed out while heartbeats arrived over the election port.
             State::Following(following) => {
-                reason == LEADER_TIMED_OUT && following.is_leased() && !self.is_out_of_touch(now_ms)
+                reason == LEADER_TIMED_OUT
+                    && following.is_leased()
+                    && !self.has_heartbeat_timed_out(now_ms)
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };

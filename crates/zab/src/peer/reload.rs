@@ -5,7 +5,7 @@
 
 use super::{Peer, State};
 use crate::history::Lookup;
-use crate::lease::{LEAST_ANSWER_MS, UNLIMITED};
+use crate::lease::{MIN_ANSWER_MS, UNLIMITED};
 use bytes::Bytes;
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 
@@ -14,7 +14,7 @@ pub type Tail = Vec<(Zxid, Bytes)>;
 
 /// The epoch and lease under which a server serves its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tenure {
+pub struct ServingState {
     /// The epoch of its leader.
     pub epoch: i64,
     /// When that leader was last confirmed here, milliseconds.
@@ -25,19 +25,19 @@ pub struct Tenure {
     pub is_leased: bool,
 }
 
-impl Tenure {
+impl ServingState {
     /// Returns whether every client may be answered at this time, whatever its timeout.
     pub fn is_fresh(&self, now_ms: u64) -> bool {
-        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < LEAST_ANSWER_MS
+        self.base_ms == UNLIMITED || now_ms.saturating_sub(self.base_ms) < MIN_ANSWER_MS
     }
 }
 
 impl Peer {
     /// Returns the current epoch and lease; `None` unless the server is serving.
-    pub fn tenure(&self, now_ms: u64) -> Option<Tenure> {
+    pub fn tenure(&self, now_ms: u64) -> Option<ServingState> {
         let (confirmed_ms, is_leased) = self.confirmation(now_ms)?;
         let base_ms = self.lease_base_ms();
-        Some(Tenure { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
+        Some(ServingState { epoch: self.epoch(), confirmed_ms, base_ms, is_leased })
     }
 
     /// Whether a lease covers the sessions of this member's clients.
@@ -47,7 +47,7 @@ impl Peer {
 
     /// The base of this member's lease, or [`UNLIMITED`].
     pub fn lease_base_ms(&self) -> u64 {
-        self.shared.vitals.lock().base_ms()
+        self.shared.leases.lock().base_ms()
     }
 
     /// Sets whether the next leader is asked for a DIFF even if that is long. A snapshot would
@@ -74,8 +74,8 @@ impl Peer {
     }
 
     /// Whether this server is an observer that uses an observer master.
-    pub fn is_fed(&self) -> bool {
-        matches!(&self.state, State::Following(following) if following.is_fed())
+    pub fn uses_observer_master(&self) -> bool {
+        matches!(&self.state, State::Following(following) if following.uses_observer_master())
     }
 
     /// `syncLimit` in milliseconds.
@@ -91,10 +91,10 @@ impl Peer {
 
     /// Tells a new peer that clients of an earlier process are still connected. Their lease
     /// continues from its old base, and the leader is asked to avoid a snapshot.
-    pub fn restore_tenure(&mut self, tenure: Tenure) {
+    pub fn restore_tenure(&mut self, tenure: ServingState) {
         self.shared.confirmed_ms = tenure.confirmed_ms;
         self.shared.wants_diff = true;
-        self.shared.vitals.lock().restore(tenure.base_ms);
+        self.shared.leases.lock().restore(tenure.base_ms);
         // Without a lease this stays unset, so that the way back to the same leader counts as a
         // prospect. The deadline of each connection bounds it.
         self.served = tenure.is_leased.then_some((tenure.epoch, true));

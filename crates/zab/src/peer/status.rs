@@ -2,12 +2,12 @@
 
 use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
 use crate::config::Config;
-use crate::feeding::Feeding;
+use crate::lease::state::Leases;
+use crate::observer_master::ObserverMaster;
 use crate::old_learners::SyncFailures;
 use crate::quorum::Sid;
 use crate::reconfig::{self, Change, Refusal, Rules};
-use crate::vitals::Vitals;
-use oxkeeper_proto::keeper::Features;
+use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{Standing, Zxid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Peer {
     /// sent to earlier leaders (`settled-first`). False behind an observer master, and with a
     /// quorum oracle.
     pub fn settles_requests(&self) -> bool {
-        self.shared.oracle.is_none() && !self.is_fed()
+        self.shared.oracle.is_none() && !self.uses_observer_master()
     }
 
     /// Whether the reply to a `sync` determines the outcome of requests that were sent to the same
@@ -52,7 +52,7 @@ impl Peer {
     /// ZooKeeper may not.
     pub fn settles_by_sync(&self) -> bool {
         self.settles_requests()
-            && matches!(&self.state, State::Following(following) if following.is_upstream_ours())
+            && matches!(&self.state, State::Following(following) if following.is_upstream_oxkeeper())
     }
 
     /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
@@ -91,8 +91,8 @@ impl Peer {
     }
 
     /// The heartbeat and lease state, which a separate thread must drive.
-    pub fn vitals(&self) -> &Arc<Vitals> {
-        &self.shared.vitals
+    pub fn leases(&self) -> &Arc<Leases> {
+        &self.shared.leases
     }
 
     /// Whether clients can be served: by an established leader, or by a learner that is up to date.
@@ -230,7 +230,7 @@ impl Peer {
         match &self.state {
             State::Leading(leading) => leading.views().collect(),
             State::Following(following) => {
-                following.feeding().into_iter().flat_map(Feeding::views).collect()
+                following.feeding().into_iter().flat_map(ObserverMaster::views).collect()
             }
             _ => Vec::new(),
         }

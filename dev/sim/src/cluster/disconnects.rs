@@ -75,7 +75,7 @@ impl Cluster {
             contact.release_ms = None;
         }
         let replaces_tree = |event: &Event| match event {
-            Event::Installing(_) | Event::Abandoned | Event::CutRefused => true,
+            Event::Installing(_) | Event::Abandoned | Event::TruncateRefused => true,
             Event::Truncated(to) => *to < member.tree().last_zxid(),
             _ => false,
         };
@@ -84,7 +84,7 @@ impl Cluster {
         let is_rejoining = !was_serving && peer.is_serving();
         let is_promoted = is_rejoining && contact.was_fed;
         if member.is_serving {
-            contact.was_fed = peer.is_fed();
+            contact.was_fed = peer.uses_observer_master();
         }
         let of_server = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
@@ -92,7 +92,10 @@ impl Cluster {
             (has_failed && options.keep_clients_ms == 0, "clients are not kept over elections"),
             (events.iter().any(replaces_tree), "the tree is replaced"),
             (is_rejoining && (!peer.settles_requests() || self.had_java), "requests are unsettled"),
-            (is_rejoining && crate::client::keeper::is_mixed(self.scenario.seed), "other features"),
+            (
+                is_rejoining && crate::client::clickhouse::is_mixed(self.scenario.seed),
+                "other features",
+            ),
             (is_promoted, "its requests went through an observer master"),
             (member.is_read_only(), "read-only mode"),
         ];

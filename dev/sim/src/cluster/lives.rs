@@ -75,7 +75,7 @@ impl Cluster {
 
     pub(super) fn start(&mut self, host: usize) {
         let seed = self.scenario.seed;
-        for _ in 0..MOST_FAILED_STARTS {
+        for _ in 0..MAX_FAILED_STARTS {
             if std::mem::take(&mut self.hosts[host].is_bare) {
                 (self.hosts[host].is_lost, self.hosts[host].is_odd) = (true, true);
                 self.oracle.exchanged(host);
@@ -108,7 +108,7 @@ impl Cluster {
             let silence_ms =
                 if self.hosts[host].javas_life.is_some() { 0 } else { self.options.silence_ms };
             let clickhouse_enabled = self.hosts[host].javas_life.is_none()
-                && crate::client::keeper::is_in_life(seed, draw);
+                && crate::client::clickhouse::is_in_life(seed, draw);
             let strain = (self.scenario.strain && !self.is_healing)
                 .then_some(self.scenario.seed ^ now.mono_ms << 8 ^ host as u64);
             let started = Member::start(
@@ -139,14 +139,14 @@ impl Cluster {
                     self.open_election_links(host);
                     return;
                 }
-                Err(Death::Damaged(reason))
+                Err(Death::Corrupt(reason))
                     if is_undecidable(&self.hosts[host].disk, &reason)
                         && !self.can_be_emptied() =>
                 {
                     self.is_undecided = true;
                     return;
                 }
-                Err(Death::Damaged(reason)) => {
+                Err(Death::Corrupt(reason)) => {
                     let may_be = self.hosts[host].is_rotten
                         || self.hosts[host].is_odd
                         || is_undecidable(&self.hosts[host].disk, &reason);
@@ -222,8 +222,8 @@ impl Cluster {
 
 /// Removes the files that only Oxkeeper has, as if Java had always been there, and returns them.
 fn hide_ours(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
-    let is_ours = |name: &str| name == "oxkeeper.epochs";
-    let ours = files(disk).into_iter().filter(|(name, _)| is_ours(name)).collect();
-    remove(disk, is_ours);
+    let is_oxkeeper = |name: &str| name == "oxkeeper.epochs";
+    let ours = files(disk).into_iter().filter(|(name, _)| is_oxkeeper(name)).collect();
+    remove(disk, is_oxkeeper);
     ours
 }

@@ -14,7 +14,7 @@ use std::cell::Cell;
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// Minimum number of light connections to read per turn, so that writes are batched even on a slow
 /// machine.
-const LEAST_READ: usize = 16;
+const MIN_READ: usize = 16;
 /// Fixed cost of a write for CPU accounting, expressed in payload bytes.
 const WRITE_BYTES: u64 = 256;
 /// The xid and the operation.
@@ -23,7 +23,7 @@ const REQUEST_HEADER_BYTES: usize = 8;
 impl Reactor {
     /// Gives each ready connection one time slice. Connections that become ready again, or that do
     /// not fit into this turn, wait for the next one.
-    pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: TreeOfTurn<'_>) {
+    pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: LazyTreeGuard<'_>) {
         let counts = [self.ready.queues[0].len(), self.ready.queues[1].len()];
         let mut is_behind = false;
         for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
@@ -31,7 +31,7 @@ impl Reactor {
             let until_us = self.stopwatch.now_us + READING_US[queue];
             let mut has_met_heavy = queue == 1;
             for served in 0..count {
-                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= LEAST_READ) {
+                if self.stopwatch.now_us >= until_us && (has_met_heavy || served >= MIN_READ) {
                     is_behind = true;
                     break;
                 }
@@ -42,13 +42,13 @@ impl Reactor {
         drop(tree);
         self.resume();
         if is_behind {
-            self.hear_listed(now, front);
+            self.keep_queued_sessions_alive(now, front);
         }
     }
 
     /// Keeps sessions alive whose pings may be unread because the reactor is behind.
     #[inline(never)]
-    fn hear_listed(&mut self, now: Now, front: &mut Front) {
+    fn keep_queued_sessions_alive(&mut self, now: Now, front: &mut Front) {
         for &slot in self.ready.queues.iter().flatten() {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut()
                 && connection.is_readable
@@ -66,14 +66,14 @@ impl Reactor {
         now: Now,
         front: &mut Front,
         slot: u32,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Some(mut connection) = self.connections[slot as usize].take() else { return false };
         (connection.is_listed, connection.is_heavy) = (false, false);
         front.begin_slice(self.stopwatch.now_us);
         let submitted = front.submissions().len();
         let is_alive = self.read(now, front, slot, &mut connection, tree);
-        tree.let_writers_in();
+        tree.yield_to_writers();
         let lap_us = self.stopwatch.lap();
         front.count_time(slot, lap_us);
         if front.submissions().len() > submitted {
@@ -118,7 +118,7 @@ impl Reactor {
         front: &mut Front,
         slot: u32,
         connection: &mut Connection,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         if connection.phase == Phase::Lingering {
             return self.discard_input(connection, slot);
@@ -138,13 +138,13 @@ impl Reactor {
         }
         // A peer that has closed its side may still wait for an answer (`nc -N`).
         let is_held_back = !front.may_read(slot, pending_bytes)
-            || (self.services.holds_reading() && !self.lets_finish(front, slot));
+            || (self.services.holds_reading() && !self.must_finish_sasl(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }
         if connection.phase == Phase::Beginning {
             tree.release();
-            match self.read_beginning(front, slot, connection) {
+            match self.detect_protocol(front, slot, connection) {
                 Beginning::Requests => {}
                 Beginning::Wait => return true,
                 Beginning::Broken => return false,
@@ -160,7 +160,7 @@ impl Reactor {
         front: &mut Front,
         slot: u32,
         connection: &mut Connection,
-        tree: &mut TreeOfTurn<'_>,
+        tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Connection { stream, input, is_closed_by_peer, .. } = connection;
         let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
@@ -289,7 +289,7 @@ impl Reactor {
     }
 
     /// Detects the protocol from the first bytes, and dispatches a four-letter command.
-    fn read_beginning(
+    fn detect_protocol(
         &mut self,
         front: &mut Front,
         slot: u32,
@@ -333,7 +333,7 @@ impl Reactor {
             }
         }
         self.count_plain(connection);
-        connection.phase = Phase::Word;
+        connection.phase = Phase::FourLetterCommand;
         connection.input.discard_prefix();
         front.count_received(slot, word.len());
         // The statistics in the response must include this request.
@@ -345,8 +345,13 @@ impl Reactor {
             JavaAddress(connection.peer)
         );
         let alive = Arc::downgrade(connection.alive.insert(Arc::new(())));
-        let question =
-            Question { reactor: self.index, connection: connection.id(slot), command, mask, alive };
+        let question = FourLetterRequest {
+            reactor: self.index,
+            connection: connection.id(slot),
+            command,
+            mask,
+            alive,
+        };
         if self.helpers.words.send(question).is_ok() { Beginning::Wait } else { Beginning::Broken }
     }
 
@@ -377,7 +382,7 @@ impl Reactor {
             stream: connection.stream,
             peer: connection.peer,
             admission,
-            limits_later: None,
+            limits_after_handshake: None,
             is_by_secure_port: false,
             identities: Vec::new(),
         };

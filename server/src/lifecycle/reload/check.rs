@@ -5,8 +5,8 @@
 //! standard input. It runs the startup checks without writing any file, and prints its verdict.
 //! Both messages are JSON, and later releases may only add fields.
 
-use super::origin::{CHECK_FLAG, Program, cannot_run};
-use super::{Orders, Refusal, ensemble, parcel, ports};
+use super::origin::{CHECK_FLAG, Executable, cannot_run};
+use super::{Refusal, SignalRequests, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
@@ -32,7 +32,7 @@ const MARK: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
 const LIMIT: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_millis(2);
-const LONGEST_OUTPUT_BYTES: u64 = 1 << 20;
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
 
@@ -48,8 +48,8 @@ pub fn question(
     let election = config.ensemble.as_ref().map(|own| ensemble::election_ports(own, members));
     json!({
         "state": reload::VERSION,
-        "parcel": parcel::VERSION,
-        "content": content.map(parcel::to_text),
+        "parcel": handoff::VERSION,
+        "content": content.map(handoff::to_base64),
         "are_files_verified": true,
         "fixed": fixed(config),
         "ports": held.collect::<Vec<_>>(),
@@ -71,7 +71,11 @@ fn fixed(config: &ServerConfig) -> Value {
 }
 
 /// Runs the new binary's check on this input.
-pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Result<(), Refusal> {
+pub fn ask(
+    program: &Executable<'_>,
+    question: &Value,
+    orders: &mut SignalRequests,
+) -> Result<(), Refusal> {
     let broken =
         |what: String| Refusal::Broken(format!("the binary {} {what}", program.path.display()));
     let prepare = || {
@@ -94,8 +98,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
     }
     let status = ended.map_err(|what| what.map_or(Refusal::Stopped, broken))?;
     let mut bytes = Vec::new();
-    let _ =
-        output.rewind().and_then(|()| output.take(LONGEST_OUTPUT_BYTES).read_to_end(&mut bytes));
+    let _ = output.rewind().and_then(|()| output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes));
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|what| match what {
         Verdict::Refusal(refusal) => refusal,
         Verdict::Earlier => Refusal::Restart(format!(
@@ -111,7 +114,7 @@ pub fn ask(program: &Program<'_>, question: &Value, orders: &mut Orders) -> Resu
 fn wait(
     child: &mut Child,
     output: &File,
-    orders: &mut Orders,
+    orders: &mut SignalRequests,
 ) -> Result<Option<ExitStatus>, Option<String>> {
     let begun = Instant::now();
     loop {
@@ -129,7 +132,7 @@ fn wait(
                 LIMIT.as_secs()
             )));
         }
-        if output.metadata().is_ok_and(|file| file.len() > LONGEST_OUTPUT_BYTES) {
+        if output.metadata().is_ok_and(|file| file.len() > MAX_OUTPUT_BYTES) {
             return Err(Some("printed too much output during the pre-reload check".to_owned()));
         }
         std::thread::sleep(INTERVAL);
@@ -182,7 +185,7 @@ pub fn answer(request: Request) {
 }
 
 fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
-    request.content = parcel::from_text(&question["content"]);
+    request.content = handoff::from_base64(&question["content"]);
     let Loaded { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
     oxkeeper_net::set_ipv4_only(config.ipv4_only);
@@ -192,8 +195,8 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
     // Report startup errors first, because the refusals below recommend a restart.
     check_start(&config, question).map_err(Refusal::Broken)?;
     let version = |name: &str| question[name].as_u64().and_then(|number| number.try_into().ok());
-    if !version("state").is_some_and(reload::understands)
-        || version("parcel") != Some(parcel::VERSION)
+    if !version("state").is_some_and(reload::supports_version)
+        || version("parcel") != Some(handoff::VERSION)
     {
         return Err(Refusal::Restart(format!(
             "the new binary does not support this server's reload state format (version {}.{})",
@@ -201,7 +204,7 @@ fn judge(mut request: Request, question: &Value) -> Result<(), Refusal> {
         )));
     }
     let now = fixed(&config);
-    let pairs = parcel::list(&question["fixed"]).iter().zip(parcel::list(&now));
+    let pairs = handoff::list(&question["fixed"]).iter().zip(handoff::list(&now));
     let Some((before, now)) = pairs.into_iter().find(|(before, now)| before != now) else {
         return Ok(());
     };
@@ -226,7 +229,7 @@ fn verify_files(question: &Value) -> Result<(), String> {
 fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
     let mut held: Vec<(String, SocketAddr)> =
-        parcel::list(&question["ports"]).iter().filter_map(port).collect();
+        handoff::list(&question["ports"]).iter().filter_map(port).collect();
     // An ensemble member can start without its AdminServer, but a reload must not lose a working
     // one.
     let needs_admin = config.ensemble.is_none() || held.iter().any(|(option, _)| option == ADMIN);
@@ -235,8 +238,8 @@ fn check_start(config: &ServerConfig, question: &Value) -> Result<(), String> {
     for finding in preflight::check_security(config) {
         match finding {
             Finding::Bad(failure) => return Err(failure.message),
-            Finding::Odd(message) if needs_admin => return Err(message),
-            Finding::Odd(_) | Finding::Good(_) => {}
+            Finding::Warning(message) if needs_admin => return Err(message),
+            Finding::Warning(_) | Finding::Good(_) => {}
         }
     }
     let mut wanted = ports::wanted(config);

@@ -8,47 +8,47 @@
 //! | module | content |
 //! |---|---|
 //! | `origin` | the original command line, and the binary to execute |
-//! | `orders` | signal handling across the exec |
-//! | `callers` | the control socket of `oxkeeper reload` |
+//! | `signal_handling` | signal handling across the exec |
+//! | `control_socket` | the control socket of `oxkeeper reload` |
 //! | `check` | the pre-reload check, which runs the new binary as a child |
 //! | `ensemble` | additional checks for ensemble members |
 //! | `pause` | the estimate of how long clients will wait |
-//! | `giving` | the steps before the exec |
-//! | `parcel` | the process-level state that is passed on |
+//! | `export` | the steps before the exec |
+//! | `handoff` | the process-level state that is passed on |
 //! | `deadlines` | disconnects clients before their sessions can expire |
-//! | `taking` | the steps after the exec |
+//! | `import` | the steps after the exec |
 //! | `ports` | reuse of listening sockets |
-//! | `admission` | revalidation of authenticated connections |
+//! | `revalidation` | revalidation of authenticated connections |
 
-mod admission;
-mod callers;
 mod check;
+mod control_socket;
 mod deadlines;
 mod ensemble;
-mod giving;
-mod orders;
+mod export;
+mod handoff;
+mod import;
 mod origin;
-mod parcel;
 mod pause;
 mod ports;
-mod taking;
+mod revalidation;
+mod signal_handling;
 
-pub use callers::{Outcome, request_reload};
 pub use check::answer as answer_check;
-pub use giving::Running;
-pub use orders::{End, Orders};
+pub use control_socket::{Outcome, request_reload};
+pub use export::Running;
+pub use import::{InheritedState, PendingReload};
 pub use origin::{CHECK_FLAG, Origin};
 pub use pause::{Load, Speed};
-pub use taking::{Heritage, Taken};
+pub use signal_handling::{SignalRequests, StopReason};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;
 use crate::system::failure::Failure;
-use callers::Callers;
+use control_socket::ControlSocket;
 use log::warn;
-use orders::Receiver;
 use oxkeeper_monitor::service_manager;
 use rustix::time::ClockId;
+use signal_handling::Receiver;
 use signal_hook::iterator::Signals;
 use std::fmt;
 
@@ -83,7 +83,7 @@ impl fmt::Display for Refusal {
 pub struct Reloader {
     origin: Origin,
     receiver: Receiver,
-    callers: Callers,
+    callers: ControlSocket,
     /// The wall clock time at which the process started, before any reload.
     started_ms: i64,
     /// Shutdown signal handlers that were installed early, after a reload.
@@ -96,9 +96,9 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler or thread cannot be set up, or the inherited state is unreadable.
-    pub fn begin(origin: Origin) -> Result<(Self, Option<Heritage>), Failure> {
+    pub fn begin(origin: Origin) -> Result<(Self, Option<InheritedState>), Failure> {
         let blocked = Receiver::block().map_err(Failure::of("cannot set up signal handling"))?;
-        let mut heritage = origin.state.map(Heritage::take).transpose()?;
+        let mut heritage = origin.state.map(InheritedState::take).transpose()?;
         if let Err(error) = thread_dump::answer_sigquit() {
             eprintln!(
                 "oxkeeper: cannot handle SIGQUIT, so it will kill the server instead of printing \
@@ -108,8 +108,9 @@ impl Reloader {
         // A SIGTERM may be pending since the exec. It must cause a graceful shutdown.
         let signals = heritage.is_some().then(signals::catch).transpose()?;
         let receiver = blocked.receive().map_err(Failure::of("cannot set up signal handling"))?;
-        let callers = Callers::listen(heritage.as_mut().and_then(Heritage::take_callers));
-        let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, Heritage::started_ms);
+        let callers =
+            ControlSocket::listen(heritage.as_mut().and_then(InheritedState::take_callers));
+        let started_ms = heritage.as_ref().map_or(clock::now().wall_ms, InheritedState::started_ms);
         Ok((Self { origin, receiver, callers, started_ms, signals }, heritage))
     }
 
@@ -117,20 +118,20 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler cannot be installed.
-    pub fn orders(&mut self) -> Result<Orders, Failure> {
+    pub fn orders(&mut self) -> Result<SignalRequests, Failure> {
         let signals = self.signals.take().map_or_else(signals::catch, Ok)?;
         self.receiver.orders(signals).map_err(Failure::of("cannot set up signal handling"))
     }
 
     /// Executes the new binary. Returns only if the reload is refused.
-    pub fn reload(&self, server: &Running, orders: &mut Orders) {
+    pub fn reload(&self, server: &Running, orders: &mut SignalRequests) {
         let callers = self.callers.take_waiting();
         service_manager::reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),
         );
-        let Err(refusal) = giving::hand_over(self, server, orders, &callers);
+        let Err(refusal) = export::hand_over(self, server, orders, &callers);
         warn!("Reload refused: {refusal}");
         service_manager::not_reloaded();
-        callers::tell(callers, &Outcome::refused(&refusal));
+        control_socket::tell(callers, &Outcome::refused(&refusal));
     }
 }

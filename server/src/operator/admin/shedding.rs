@@ -13,12 +13,12 @@ use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::commands::AdminCommand;
 use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_monitor::admin::responses;
-use oxkeeper_monitor::seldom::Seldom;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::inbox::Item;
 use std::hash::{BuildHasher, RandomState};
 
-const LONGEST_BODY_BYTES: usize = 4096;
+const MAX_BODY_BYTES: usize = 4096;
 
 pub fn answer(
     config: &AdminConfig,
@@ -27,7 +27,7 @@ pub fn answer(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let change = |attached: &Attached| {
-        static OFF: Seldom = Seldom::new();
+        static OFF: SharedLogLimiter = SharedLogLimiter::new();
         if !config.shed_connections_enabled {
             if let Some(more) = OFF.allow() {
                 warn!(
@@ -41,7 +41,7 @@ pub fn answer(
                 "this command is disabled: oxkeeper.admin.shedConnections.enabled=false",
             ));
         }
-        let percentage = percentage(&body.read_all(LONGEST_BODY_BYTES).unwrap_or_default())?;
+        let percentage = percentage(&body.read_all(MAX_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
         info!("Shed {count} connections ({percentage}%) at the request of {}", request.peer);
         Ok(Shed { connections_shed: count, percentage_requested: percentage })

@@ -2,7 +2,7 @@
 //! it with the server ([`Plan`]). Only the third writes, and its [`Report`] accounts for every
 //! request, also after a failure.
 
-use super::keeper::KeeperFilter;
+use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, OnExisting, Plan, State};
 use super::report::{MAX_NAMED, Report};
 use super::window::Window;
@@ -34,7 +34,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         (false, true) => OnExisting::Keep,
         (false, false) => OnExisting::KeepIfSame,
     };
-    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MOST_CHILDREN };
+    let max_children = if arguments.given.has("s") { u64::MAX } else { sequences::MAX_CHILDREN };
     let source = Source::validate(context, &arguments)?;
 
     let is_dry_run = arguments.has_switch("dry-run");
@@ -160,7 +160,7 @@ fn read_nodes(name: &str, each: Visitor<'_>) -> Result<(), Failure> {
     };
     // Messages quote the file.
     if let Err(Failure::Refused { message, .. } | Failure::Uncaught(message)) = &mut outcome {
-        *message = text::harmless(message);
+        *message = text::escape_controls(message);
     }
     outcome
 }

@@ -1,0 +1,190 @@
+//! Finds requested security settings, including those in places that Oxkeeper does not read, such
+//! as JVM properties and the variables of other container images. [`super::load`] compares them
+//! with the active options, so that a migration never weakens security silently.
+
+use super::args::split_words;
+use super::rows;
+use super::table::{self, Protects};
+use super::value::Value;
+
+/// Properties by which a JVM restricts TLS. They have no effect here.
+const JVM_PROPERTIES: [&str; 9] = [
+    "com.sun.net.ssl.checkRevocation",
+    "com.sun.security.enableCRLDP",
+    "java.security.properties",
+    "jdk.certpath.disabledAlgorithms",
+    "jdk.tls.disabledAlgorithms",
+    "jdk.tls.namedGroups",
+    "jdk.tls.server.cipherSuites",
+    "jdk.tls.server.protocols",
+    "ocsp.enable",
+];
+
+/// Variables whose `-D` flags the JVM, Kafka's scripts or other launchers obey.
+const FLAG_VARIABLES: [&str; 8] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+    "JAVA_OPTS",
+    "JAVA_OPTIONS",
+    "JVM_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+];
+/// Beginnings of the variables of images. The rest of a name often spells an option, as in
+/// `ZOOKEEPER_SSL_QUORUM`.
+const VARIABLE_PREFIXES: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
+/// Variables that do not spell their option.
+const ALIASES: [(&str, &str); 8] = [
+    ("ZOO_ADMINSERVER_ENABLED", rows::ADMIN_ENABLE_SERVER.name),
+    ("ZOO_ENABLE_ADMIN_SERVER", rows::ADMIN_ENABLE_SERVER.name),
+    ("ZOO_ENABLE_AUTH", rows::JAAS_FILE.name),
+    ("ZOO_ENABLE_QUORUM_AUTH", rows::QUORUM_ENABLE_SASL.name),
+    ("ZOO_TLS_CLIENT_AUTH", rows::TLS_CLIENT_AUTH.name),
+    ("ZOO_TLS_CLIENT_ENABLE", rows::SECURE_CLIENT_PORT.name),
+    ("ZOO_TLS_QUORUM_CLIENT_AUTH", rows::QUORUM_CLIENT_AUTH.name),
+    ("ZOO_TLS_QUORUM_ENABLE", rows::SSL_QUORUM.name),
+];
+
+/// A requested security setting. Its value is not stored, since it may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecurityRequest {
+    /// The option that would enforce it, or a JVM property.
+    pub option: &'static str,
+    /// Where it was asked for.
+    pub place: String,
+}
+
+impl SecurityRequest {
+    /// Returns `None` unless the value enables a security setting. The key may start with
+    /// `zookeeper.`.
+    pub(super) fn of(key: &str, text: &str, place: &str) -> Option<Self> {
+        let name = key.strip_prefix("zookeeper.").unwrap_or(key);
+        // Many guides have this key, which no ZooKeeper reads.
+        let name =
+            if name == "requireClientAuthScheme" { rows::REQUIRE_CLIENT_SASL.name } else { name };
+        let option = options().find(|option| *option == name)?;
+        let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
+        let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
+        let asks = match table::find(option).and_then(|row| row.protects) {
+            Some(Protects::WhenTrue | Protects::WhenTrueStrictly) => !is_no,
+            Some(Protects::WhenFalse) => is_no,
+            Some(Protects::WhenNeed) => word.eq_ignore_ascii_case("need"),
+            // The properties of a JVM have no row.
+            Some(Protects::WhenSet) | None => !is_no && !["", "0.0.0.0", "::"].contains(&word),
+        };
+        asks.then(|| Self { option, place: place.to_owned() })
+    }
+
+    /// Says what is missing.
+    #[must_use]
+    pub fn text(&self) -> String {
+        format!(
+            "{} requests the security setting {}, which is not enforced",
+            self.place, self.option
+        )
+    }
+
+    /// Says what to do about it.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        match self.option {
+            _ if self.is_for_jvm() => {
+                "it only applies to a JVM; replace it with the ssl.* options in zoo.cfg".to_owned()
+            }
+            option if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name => {
+                "set it and ssl.quorum.hostnameVerification to true in zoo.cfg".to_owned()
+            }
+            option if option.starts_with("java.") => {
+                format!("set -D{option}=FILE in SERVER_JVMFLAGS, or remove the ineffective setting")
+            }
+            option => format!("set {option} in zoo.cfg, or remove the ineffective setting"),
+        }
+    }
+
+    /// Returns whether it is one for a JVM.
+    pub(super) fn is_for_jvm(&self) -> bool {
+        JVM_PROPERTIES.contains(&self.option)
+    }
+
+    /// Returns whether the option is enforced with this value, which is `None` if it is not set.
+    pub(super) fn is_met_by(&self, value: Option<&Value>) -> bool {
+        let Some(row) = table::find(self.option) else { return false };
+        let default = row.kind.parse(row.default);
+        match value.or(default.as_ref()) {
+            _ if row.protects == Some(Protects::WhenSet) => value.is_some(),
+            // Between members the default is weaker than the same value written out.
+            _ if value.is_none()
+                && self.option.starts_with("ssl.quorum.")
+                && self.option.ends_with("Verification") =>
+            {
+                false
+            }
+            Some(Value::Bool(is_on)) => *is_on != (row.protects == Some(Protects::WhenFalse)),
+            Some(other) => other.written().eq_ignore_ascii_case("need"),
+            None => false,
+        }
+    }
+}
+
+/// Returns the names of all options and properties that can protect.
+fn options() -> impl Iterator<Item = &'static str> {
+    table::rows().filter(|row| row.protects.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
+}
+
+/// Returns the security settings in the variables that a JVM or an image would obey. `variable`
+/// gives their values.
+pub(super) fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<SecurityRequest> {
+    let letters = |name: &str| name.to_ascii_lowercase().replace(['.', '_'], "");
+    let of_images = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let of_images = of_images
+        .filter(|name| VARIABLE_PREFIXES.iter().any(|beginning| name.starts_with(beginning)));
+    let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
+    let mut security_requests = Vec::new();
+    // Bitnami's image does not start with this unless clients log in.
+    if variable("ALLOW_ANONYMOUS_LOGIN")
+        .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
+    {
+        security_requests.extend(SecurityRequest::of(
+            rows::JAAS_FILE.name,
+            "yes",
+            "ALLOW_ANONYMOUS_LOGIN",
+        ));
+    }
+    for name in known.chain(of_images).collect::<std::collections::BTreeSet<_>>() {
+        let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
+        let rest = VARIABLE_PREFIXES
+            .iter()
+            .find_map(|beginning| name.strip_prefix(beginning))
+            .map(letters);
+        let spelled = options()
+            .chain(["requireClientAuthScheme"])
+            .find(|option| rest == Some(letters(option)));
+        let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
+        security_requests.extend(
+            alias.or(spelled).and_then(|option| SecurityRequest::of(option, &value, &name)),
+        );
+        for word in split_words(&value).into_iter().chain(words_in_files(&value)) {
+            let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
+            security_requests.extend(
+                setting
+                    .and_then(|setting| setting.split_once('='))
+                    .and_then(|(key, text)| SecurityRequest::of(key, text, &name)),
+            );
+        }
+    }
+    security_requests
+}
+
+/// Returns the words in the files from which these flags make a JVM read further ones.
+fn words_in_files(flags: &str) -> Vec<String> {
+    let words = split_words(flags);
+    let files = words.iter().filter_map(|word| {
+        word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
+    });
+    let text: String = files
+        .filter_map(|file| std::fs::read_to_string(file).ok())
+        .map(|text| text + "\n")
+        .collect();
+    text.lines().filter(|line| !line.trim_start().starts_with('#')).flat_map(split_words).collect()
+}

@@ -1,0 +1,72 @@
+//! Queues requests during a leadership transfer.
+//!
+//! The leader stops proposing so that its outstanding proposals can commit. Its own clients'
+//! requests wait here and are then handled like new requests in the next role. Learners resend
+//! theirs to the new leader. If the transfer is aborted, this leader handles both kinds.
+
+use super::leading::LearnerRequest;
+use super::{Core, Input, Role};
+use crate::request::Now;
+use oxkeeper_proto::mutant;
+use oxkeeper_tree::Tree;
+
+/// A request that waits.
+pub(super) enum Held {
+    Own(Input),
+    /// Dropped if the transfer succeeds, since the learner resends it.
+    Learner(LearnerRequest),
+}
+
+impl Core {
+    /// Queues a request that needs a transaction during a leadership transfer. Returns other
+    /// inputs.
+    pub(super) fn defer_during_transfer(&mut self, input: Input) -> Option<Input> {
+        let is_held = match input {
+            Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. } => true,
+            // It releases the writes of a kept client.
+            Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
+            _ => false,
+        };
+        // `Reap` can be dropped: the next leader finds the same container and TTL znodes.
+        if !self.zab.is_draining() || !(is_held || matches!(input, Input::Reap { .. })) {
+            return Some(input);
+        }
+        if is_held {
+            self.held.push(Held::Own(input));
+        }
+        None
+    }
+
+    /// Like [`Self::defer_during_transfer`], for requests from learners. One may arrive just as the
+    /// transfer is aborted, and must not overtake those that are still queued.
+    pub(super) fn defer_learner_during_transfer(
+        &mut self,
+        request: LearnerRequest,
+    ) -> Option<LearnerRequest> {
+        if (!self.zab.is_draining() && self.held.is_empty())
+            || matches!(request, LearnerRequest::Touch(..))
+        {
+            return Some(request);
+        }
+        self.held.push(Held::Learner(request));
+        None
+    }
+
+    /// Handles the queued requests after the transfer has completed or was aborted.
+    pub(super) fn release_held(&mut self, now: Now, tree: &Tree) {
+        if self.zab.is_draining() {
+            return;
+        }
+        for held in std::mem::take(&mut self.held) {
+            match held {
+                Held::Own(input) => self.handle_in_turn(now, tree, input),
+                // The learner sends its requests to the next leader. This one must not execute
+                // them, too.
+                Held::Learner(request) if matches!(self.role, Role::Leading(_)) => {
+                    self.learner_request(now, tree, request)
+                }
+                Held::Learner(_) => {}
+            }
+        }
+    }
+}

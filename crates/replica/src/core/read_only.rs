@@ -1,0 +1,81 @@
+//! Read-only mode (`readonlymode.enabled`): a server that has had no leader for some time serves
+//! reads. Its sessions are local, and closing one is the only write it accepts. Nothing in this
+//! mode affects votes, zxids or files (ZOOKEEPER-3526).
+
+use super::{Core, Output, Role};
+use crate::apply::Origin;
+use crate::inbox::Service;
+use crate::request::{ConnId, Now, Write};
+use crate::sessions::Owner;
+use log::info;
+use oxkeeper_proto::SessionId;
+use oxkeeper_tree::Tree;
+
+impl Core {
+    /// Starts to serve reads after long enough without a leader, and stops as soon as there is one.
+    pub(super) fn update_read_only(&mut self, now: Now, tree: &Tree) {
+        let Some(after_ms) = self.options.read_only_after_ms else { return };
+        // Read-only mode disconnects the kept clients, which a short outage must not do.
+        let keeps_clients = self.clients.len() > 0 && self.zab.is_in_silent_outage(now.mono_ms);
+        if !self.zab.is_looking() || keeps_clients {
+            self.read_only_at_ms = None;
+            if self.is_read_only() {
+                self.end_role(now, tree, "a leader was found");
+            }
+            return;
+        }
+        if !matches!(self.role, Role::Looking) {
+            return;
+        }
+        let at_ms = *self.read_only_at_ms.get_or_insert(now.mono_ms + after_ms);
+        if now.mono_ms >= at_ms {
+            // Scripts wait for the beginning of this line, which is Java's.
+            info!("Read-only server started: no leader for {after_ms} ms");
+            self.read_only_at_ms = None;
+            self.stop_keeping();
+            self.role = Role::ReadOnly;
+            self.review_dialect(tree);
+            self.outputs.push_back(Output::Serve(Service::ReadOnly));
+            self.admit_waiting();
+        }
+    }
+
+    /// Resumes a session that is not global, as the front has checked. Without local sessions any
+    /// such session is taken up if its password is right, as in Java.
+    pub(super) fn reopen_read_only(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        connection: ConnId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
+        match self.local.get(session) {
+            Some(_) => self.reopen_local(now, tree, connection, session, timeout_ms),
+            None if self.local_sessions().is_some() => self.deny_session(connection),
+            None => {
+                self.local.open(
+                    now.mono_ms,
+                    session,
+                    timeout_ms,
+                    Some(Owner::Connection(connection)),
+                );
+                self.resume_session(tree, connection, session, timeout_ms);
+            }
+        }
+    }
+
+    /// Closes a session, which is the only write that a read-only front submits.
+    pub(super) fn close_read_only(&mut self, write: Write) {
+        let Write { connection, session, xid, op, before, received_ms, .. } = write;
+        self.close_local(Origin {
+            connection,
+            session,
+            xid,
+            op,
+            before,
+            received_ms,
+            request: None,
+        });
+    }
+}

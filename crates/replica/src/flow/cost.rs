@@ -1,0 +1,147 @@
+//! Estimates the cost of a request before it runs: the paths that it touches, and the size of its
+//! reply given the current tree. Rate limits and the output memory budget use these estimates.
+
+use crate::read::read_reads;
+use crate::request::KeeperWrite;
+use crate::request::{MultiRequest, ReadRequest, read_multi};
+use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
+use oxkeeper_tree::Tree;
+
+/// The assumed size of a reply that is too expensive to estimate.
+const UNKNOWN_BYTES: usize = 1 << 30;
+/// A longer multiRead is not decoded for a forecast.
+const MAX_DECODED_BYTES: usize = 16 << 10;
+
+/// Calls `each` with the operations of a request and their paths: those of a multi, or else the
+/// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
+pub(crate) fn operations(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
+    weighed_operations(None, op, body, |op, path, _| each(op, path));
+}
+
+/// Like [`operations`], with the number of znodes of each. That is 1 for all but a recursive
+/// removal in the given tree.
+pub(super) fn weighed_operations(
+    tree: Option<&Tree>,
+    op: OpCode,
+    body: &[u8],
+    mut each: impl FnMut(OpCode, &str, usize),
+) {
+    let reader = || Reader::with_max_length(body, i32::MAX);
+    if op.is_keepers()
+        && op.is_write()
+        && let Ok(write) = KeeperWrite::read(op, &mut reader())
+    {
+        for part in &write.parts {
+            let znodes = tree.map_or(1, |tree| part.weight(tree));
+            each(op, part.path().unwrap_or_default(), znodes);
+        }
+    } else if op == OpCode::KEEPER_MULTI_READ
+        && let Ok(reads) = read_reads(&mut reader())
+        && !reads.is_empty()
+    {
+        reads.iter().for_each(|read| each(read.op, read.path.as_deref().unwrap_or_default(), 1));
+    } else {
+        plain_operations(op, reader(), |op, path| each(op, path, 1));
+    }
+}
+
+fn plain_operations(op: OpCode, mut r: Reader<'_>, mut each: impl FnMut(OpCode, &str)) {
+    if op.has_path() {
+        return each(op, r.ustring().ok().flatten().as_deref().unwrap_or_default());
+    }
+    match matches!(op, OpCode::MULTI | OpCode::MULTI_READ).then(|| read_multi(&mut r)) {
+        Some(Ok(MultiRequest::Reads(reads))) if op == OpCode::MULTI_READ => {
+            for read in &reads {
+                let (op, path) = match read {
+                    ReadRequest::GetData(request) => (OpCode::GET_DATA, &request.path),
+                    ReadRequest::GetChildren(request) => (OpCode::GET_CHILDREN, &request.path),
+                };
+                each(op, path.as_deref().unwrap_or_default());
+            }
+        }
+        Some(Ok(MultiRequest::Writes(writes))) if op == OpCode::MULTI && !writes.is_empty() => {
+            writes.iter().for_each(|write| each(op, write.path().unwrap_or_default()));
+        }
+        _ => each(op, ""),
+    }
+}
+
+/// What can make a reply long. A read that does not say so here evades the budget for unsent bytes,
+/// and the rate limits for bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Payload {
+    /// The reply is always short.
+    None,
+    Data,
+    Children,
+    Acl,
+    Ephemerals,
+    /// The events of watches that are registered again.
+    Events,
+    /// The payloads of several reads.
+    Parts,
+}
+
+impl Payload {
+    #[inline]
+    pub fn of(op: OpCode) -> Self {
+        let Some(OpKind::Read(kind)) = op.kind() else { return Self::None };
+        match kind {
+            ReadKind::GetData => Self::Data,
+            // A filter may shorten the reply, and not the work for it.
+            ReadKind::GetChildren | ReadKind::GetChildren2 | ReadKind::FilteredList => {
+                Self::Children
+            }
+            ReadKind::GetAcl => Self::Acl,
+            ReadKind::GetEphemerals => Self::Ephemerals,
+            ReadKind::SetWatches | ReadKind::SetWatches2 => Self::Events,
+            ReadKind::MultiRead | ReadKind::KeeperMultiRead => Self::Parts,
+            ReadKind::Exists
+            | ReadKind::Ping
+            | ReadKind::CheckWatches
+            | ReadKind::RemoveWatches
+            | ReadKind::GetAllChildrenNumber
+            | ReadKind::AddWatch
+            | ReadKind::WhoAmI
+            | ReadKind::KeeperFlags => Self::None,
+        }
+    }
+}
+
+/// Returns the length of the data, names or ACL in the reply to one operation.
+pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
+    let bytes = match Payload::of(op) {
+        Payload::Data => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
+        Payload::Children => tree.get(path).map(|node| tree.listed_bytes(node.id())),
+        Payload::Acl => tree.get(path).map(|node| {
+            node.acl().iter().map(|entry| 12 + entry.scheme.len() + entry.id.len()).sum()
+        }),
+        Payload::None | Payload::Ephemerals | Payload::Events | Payload::Parts => None,
+    };
+    bytes.unwrap_or(0)
+}
+
+/// Returns about how long the reply to a read is.
+pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
+    let is_costly = body.len() > MAX_DECODED_BYTES && Payload::of(op) == Payload::Parts;
+    if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
+}
+
+/// Like [`reply_bytes`], and also decodes a long multiRead.
+pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
+    match Payload::of(op) {
+        Payload::None => 0,
+        Payload::Ephemerals => {
+            // All of them are looked at, whatever the prefix selects.
+            let (count, path_bytes) = tree.ephemerals_of(session);
+            4 * count + path_bytes
+        }
+        // Each short path may bring an event.
+        Payload::Events => 4 * body.len(),
+        Payload::Data | Payload::Children | Payload::Acl | Payload::Parts => {
+            let mut bytes = 0;
+            operations(op, body, |op, path| bytes += payload_bytes(tree, op, path));
+            bytes
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Stops serving clients when this server loses contact with the quorum, so that they notice before
+//! the leader can expire their sessions (`told-before-expiry`).
+//!
+//! A server may answer only while it holds a *lease*, which the leader keeps renewing. As the lease
+//! ages, the front first withholds a client's output and then closes its connection.
+//! [`oxkeeper_zab::lease`] derives both deadlines from the session timeout.
+//!
+//! A fresh lease costs one comparison per event loop iteration. With a stale one, all connections
+//! are checked every few milliseconds.
+
+use super::{Front, Outlets, Stage};
+use crate::inbox::Service;
+use crate::request::Now;
+use log::warn;
+use oxkeeper_proto::mutant;
+use oxkeeper_proto::records::ConnectRequest;
+use oxkeeper_proto::{Reader, Record as _};
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::lease::{self, Lease, MIN_ANSWER_MS, Outage, UNLIMITED};
+use std::sync::Arc;
+
+/// Polling interval for a stale lease.
+const STALE_INTERVAL_MS: u64 = 10;
+/// Maximum polling interval otherwise. A lease that is enabled in between is still fresh at the
+/// next poll.
+const FRESH_INTERVAL_MS: u64 = 1000;
+/// How long new clients wait for the first lease of a role, or after a shared outage or a pause,
+/// milliseconds.
+const FIRST_LEASE_MS: u64 = 1000;
+/// A lease that is read this much too late shows that the process was paused, milliseconds.
+const MIN_PAUSE_MS: u64 = 250;
+
+/// The lease as a front has read it last. Times are in monotonic milliseconds.
+pub(super) struct LeaseView {
+    /// `None` on a standalone server.
+    lease: Option<Arc<Lease>>,
+    base_ms: u64,
+    /// When it is read again.
+    due_ms: u64,
+    /// It was not fresh, so connections may be held.
+    was_stale: bool,
+    outage: Outage,
+    /// Until then a client that the lease does not cover waits for it. Later it is refused.
+    first_until_ms: u64,
+}
+
+impl Default for LeaseView {
+    fn default() -> Self {
+        Self {
+            lease: None,
+            base_ms: UNLIMITED,
+            due_ms: u64::MAX,
+            was_stale: false,
+            outage: Outage::Unknown,
+            first_until_ms: 0,
+        }
+    }
+}
+
+impl LeaseView {
+    pub fn next_timer_ms(&self) -> Option<u64> {
+        self.lease.as_ref().map(|_| self.due_ms)
+    }
+
+    /// Records that the role has changed, and the lease perhaps with it.
+    pub fn begin_service(&mut self, now: Now) {
+        if self.lease.is_some() {
+            (self.due_ms, self.first_until_ms) = (0, now.mono_ms + FIRST_LEASE_MS);
+        }
+    }
+
+    fn admission(
+        &self,
+        now: Now,
+        service: Service,
+        timeout_ms: i32,
+        is_returning: bool,
+    ) -> Admission {
+        if self.is_last_resort(now, timeout_ms) && is_returning {
+            Admission::Waits
+        } else if self.outage == Outage::Isolated {
+            Admission::Refused
+        } else if service != Service::Full || self.covers(now, timeout_ms) {
+            Admission::Admitted
+        } else if now.mono_ms < self.first_until_ms || self.was_paused(now) {
+            Admission::Waits
+        } else {
+            Admission::Refused
+        }
+    }
+
+    fn was_paused(&self, now: Now) -> bool {
+        now.mono_ms.saturating_sub(self.due_ms) >= MIN_PAUSE_MS
+    }
+
+    /// Returns whether a client with this timeout may be answered until the lease is read again.
+    fn covers(&self, now: Now, timeout_ms: i32) -> bool {
+        self.age_ms(now) < lease::answer_ms(timeout_ms.unsigned_abs().into())
+    }
+
+    /// Returns whether a client that the outage has disconnected is best off waiting here.
+    ///
+    /// The time for a failover is over, so it has probably found no server with a quorum. Curator
+    /// gives up one timeout after the disconnect, and a refused client sleeps for up to two seconds,
+    /// in which it would miss the end of the outage.
+    fn is_last_resort(&self, now: Now, timeout_ms: i32) -> bool {
+        let timeout_ms = timeout_ms.unsigned_abs().into();
+        let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_ms(timeout_ms) + timeout_ms;
+        // A revoked lease has the base 0.
+        self.base_ms != 0 && ages_ms.contains(&self.age_ms(now))
+    }
+
+    /// Returns the lease's age at the next poll, so that deadlines are met early rather than late.
+    fn age_ms(&self, now: Now) -> u64 {
+        (now.mono_ms + STALE_INTERVAL_MS).saturating_sub(self.base_ms)
+    }
+}
+
+/// The lease's verdict on a connect request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Admitted,
+    /// A lease is on the way, or no other server has one either.
+    Waits,
+    /// This server has lost contact with the quorum, so the client should try another.
+    Refused,
+}
+
+fn is_returning(request: &[u8]) -> bool {
+    ConnectRequest::read(&mut Reader::new(request)).is_ok_and(|request| request.session_id != 0)
+}
+
+impl Front {
+    /// Enables lease enforcement, for an ensemble member.
+    pub fn set_lease(&mut self, lease: Arc<Lease>) {
+        self.lease = LeaseView { lease: Some(lease), due_ms: 0, ..LeaseView::default() };
+    }
+
+    /// Returns whether [`Front::drain`] must be called before anything is sent. `now_ms` is called
+    /// only in an ensemble. It must read the clock afresh, since the event loop iteration may have
+    /// begun long ago.
+    #[inline]
+    pub fn is_lease_due(&self, now_ms: impl FnOnce() -> u64) -> bool {
+        self.lease.due_ms != u64::MAX && now_ms() >= self.lease.due_ms
+    }
+
+    /// Returns whether the output of a connection must not be sent. [`Outlets::out`] is called when
+    /// it may be again. If the connection is closed before, the output is dropped.
+    #[inline]
+    pub fn is_held(&self, slot: u32) -> bool {
+        self.lease.was_stale && self.flow.send_wait(slot).is_some()
+    }
+
+    /// Decides on a connect request, whose negotiated timeout is given.
+    pub(super) fn admission(&self, now: Now, timeout_ms: i32, request: &[u8]) -> Admission {
+        self.lease.admission(now, self.service, timeout_ms, is_returning(request))
+    }
+
+    /// Reads the lease if that is due, and holds, releases or closes connections.
+    #[inline]
+    pub(super) fn watch_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        if now.mono_ms >= self.lease.due_ms {
+            self.read_lease(now, tree, outlets);
+        }
+    }
+
+    #[inline(never)]
+    fn read_lease(&mut self, now: Now, tree: &Tree, outlets: &mut impl Outlets) {
+        let view = &mut self.lease;
+        let Some((base_ms, lapse_ms)) = view.lease.as_deref().map(Lease::read) else { return };
+        // Without these services there are no connections of global sessions.
+        view.base_ms =
+            if matches!(self.service, Service::Full | Service::Kept) { base_ms } else { UNLIMITED };
+        let age_ms = view.age_ms(now);
+        let is_stale = age_ms >= MIN_ANSWER_MS;
+        view.outage =
+            view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
+        // The renewal follows a round trip after the leader is heard again, or after a pause of
+        // this process, during which clients may have queued up on its port.
+        if view.outage == Outage::Shared || view.was_paused(now) {
+            view.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
+        }
+        let is_isolated = view.outage == Outage::Isolated;
+        view.due_ms = now.mono_ms
+            + if is_stale {
+                STALE_INTERVAL_MS
+            } else {
+                FRESH_INTERVAL_MS.min(MIN_ANSWER_MS - age_ms)
+            };
+        if !std::mem::replace(&mut view.was_stale, is_stale)
+            && !is_stale
+            && lapse_ms < MIN_ANSWER_MS
+        {
+            return;
+        }
+        let mut closed = 0;
+        for (connection, slot) in self.connections.iter_mut().zip(0..) {
+            let logged_ms = tree.session_timeout_ms(connection.session);
+            let is_leased = match connection.stage {
+                Stage::Opening => true,
+                Stage::Open => !self.options.local_sessions || logged_ms.is_some(),
+                Stage::Closing if self.flow.send_wait(slot).is_some() => true,
+                Stage::Waiting => {
+                    is_isolated
+                        && !(self.lease.is_last_resort(now, connection.timeout_ms)
+                            && connection.request.as_deref().is_some_and(is_returning))
+                }
+                Stage::Closing | Stage::Free | Stage::Connect => false,
+            };
+            if !is_leased || connection.is_ended {
+                continue;
+            }
+            // A client may have resumed its session with a longer timeout, but a new leader knows
+            // only the one in the log.
+            let timeout_ms =
+                connection.timeout_ms.min(logged_ms.unwrap_or(i32::MAX)).unsigned_abs().into();
+            // A lease that expired and was renewed between two polls counts as expired: the leader
+            // may have closed the session meanwhile.
+            let has_run_out = age_ms.max(lapse_ms) >= lease::close_ms(timeout_ms);
+            // Output stops earlier, since the close may never reach the client. The client then
+            // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
+            let must_fall_silent = age_ms >= lease::answer_ms(timeout_ms);
+            // `silence-keeps-clients`. A client that is still connecting loses nothing by trying
+            // another server at once.
+            let must_fail_over = is_isolated
+                && (connection.stage != Stage::Open || age_ms >= lease::failover_ms(timeout_ms))
+                && !mutant!(KeptTooLongToFailOver);
+            if (has_run_out || must_fail_over) && !mutant!(ServedWithoutLease) {
+                (connection.stage, connection.is_ended) = (Stage::Closing, true);
+                self.flow.hold(slot, true);
+                outlets.close(slot);
+                closed += 1;
+            } else if must_fall_silent && !mutant!(AnsweredUntilClose) {
+                self.flow.hold(slot, true);
+            } else if self.flow.hold(slot, false) {
+                outlets.out(slot);
+            }
+        }
+        if closed > 0 {
+            // They stay held until the reactor has closed them.
+            self.lease.was_stale = true;
+            if let Some(more) = self.gates.lease.pass(now.mono_ms) {
+                warn!(
+                    "Lost contact with the quorum: closing {closed} client connections so that the \
+                     clients notice before their sessions can expire. Check the network between \
+                     the servers, or use longer session timeouts{more}"
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Admission::{Refused, Waits};
+    use super::*;
+
+    fn admission(view: &LeaseView, age_ms: u64, is_returning: bool) -> Admission {
+        let now = Now { mono_ms: view.base_ms + age_ms, wall_ms: 0 };
+        view.admission(now, Service::Full, 4000, is_returning)
+    }
+
+    #[test]
+    fn a_client_that_found_no_other_server_waits_for_the_end_of_an_outage() {
+        let view = LeaseView { base_ms: 1000, outage: Outage::Isolated, ..LeaseView::default() };
+        let returning = [3900, 4000, 6600, 6700].map(|age_ms| admission(&view, age_ms, true));
+        assert_eq!(returning, [Refused, Waits, Waits, Refused]);
+        assert_eq!(admission(&view, 5000, false), Refused);
+        assert_eq!(admission(&LeaseView { base_ms: 0, ..view }, 5000, true), Refused);
+    }
+
+    #[test]
+    fn a_client_that_arrived_during_a_pause_waits_for_the_renewal() {
+        for (due_ms, expected) in [(2000, Waits), (4000, Refused)] {
+            let view = LeaseView { base_ms: 1000, due_ms, ..LeaseView::default() };
+            assert_eq!(admission(&view, 3000, false), expected);
+        }
+    }
+}

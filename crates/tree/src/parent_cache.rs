@@ -1,0 +1,243 @@
+//! Caches the parent of the last znode looked up. Most requests of a client concern siblings, so a
+//! lookup can start there and skip the earlier path components. Other lookups start at the nearest
+//! common ancestor.
+
+use crate::plan::NodeId;
+use crate::slots::NONE;
+use crate::tree::{Node, ROOT, Tree};
+use oxkeeper_proto::path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The parent of the node that a caller has found last, in any tree. Each thread has its own.
+#[derive(Clone, Debug, Default)]
+pub struct ParentCache {
+    /// The parent's path, without a slash behind it.
+    path: String,
+    slot: u32,
+    /// The nodes from below the root to the parent: where each one's path ends, and its slot.
+    way: Vec<(u32, u32)>,
+    /// They are in their slots while the tree has this number.
+    era: u64,
+}
+
+/// Returns a new number for a tree: at its creation, and when a node goes that may be a remembered
+/// parent.
+pub(crate) fn next_era() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    LAST.fetch_add(1, Ordering::Relaxed) + 1
+}
+
+/// Splits a path at its last slash.
+#[inline]
+pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
+    let at = path::last_slash(path.as_bytes())?;
+    Some((&path[..at], &path[at + 1..]))
+}
+
+/// Returns the length of the common beginning.
+fn shared_length(a: &[u8], b: &[u8]) -> usize {
+    let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
+    let at = 8 * words.take_while(|(a, b)| a == b).count();
+    at + a[at..].iter().zip(&b[at..]).take_while(|(a, b)| a == b).count()
+}
+
+impl Tree {
+    /// Does the same as [`Tree::get`], and is faster if `near` was used for another child of the
+    /// same parent.
+    #[inline(always)]
+    pub fn get_near(&self, path: &str, near: &mut ParentCache) -> Option<Node<'_>> {
+        self.find_near(path, near).map(|slot| self.node(slot))
+    }
+
+    /// Returns the place of the node that [`Tree::get_near`] returns.
+    #[inline]
+    pub fn id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
+        self.find_near(path, near).map(NodeId)
+    }
+
+    /// Works like [`Tree::id_near`], for the parent of nodes that are searched for next.
+    #[inline]
+    pub fn parent_id_near(&self, path: &str, near: &mut ParentCache) -> Option<NodeId> {
+        self.find_parent(path, near).map(NodeId)
+    }
+
+    pub(crate) fn find_near(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+        if path.len() <= 1 {
+            return self.find(path);
+        }
+        if near.era == self.era
+            && let Some(rest) = path.as_bytes().strip_prefix(near.path.as_bytes())
+        {
+            // Who creates or deletes a node asks for its parent, too.
+            let Some((b'/', name)) = rest.split_first() else {
+                return if rest.is_empty() { Some(near.slot) } else { self.find_far(path, near) };
+            };
+            let found = self.find_child(near.slot, name);
+            // No name has a slash, so this is only searched for where nothing was found.
+            if found.is_some() || path::last_slash(name).is_none() {
+                return found;
+            }
+        }
+        self.find_far(path, near)
+    }
+
+    fn find_far(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+        let (above, name) = split(path)?;
+        // "/" names the root, but no path begins with it and another slash.
+        let parent = if above == "/" { None } else { self.descend(above, near) }?;
+        self.find_child(parent, name.as_bytes())
+    }
+
+    /// Does the same as [`Tree::find`], and remembers the node as a parent.
+    pub(crate) fn find_parent(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+        if path.len() <= 1 {
+            return self.find(path);
+        }
+        if near.era == self.era && near.path == path {
+            return Some(near.slot);
+        }
+        self.descend(path, near)
+    }
+
+    /// Finds a node from the nearest remembered ancestor on, and remembers the nodes on the way.
+    fn descend(&self, path: &str, near: &mut ParentCache) -> Option<u32> {
+        let bytes = path.as_bytes();
+        let shared =
+            if near.era == self.era { shared_length(bytes, near.path.as_bytes()) } else { 0 };
+        let is_on_the_way = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
+        while near.way.pop_if(|(end, _)| !is_on_the_way(*end as usize)).is_some() {}
+        let last = |near: &ParentCache| {
+            near.way.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at))
+        };
+        let (start, mut slot) = last(near);
+        let mut names = bytes[start..].split(|byte| *byte == b'/');
+        let mut end = start;
+        let is_found = names.next() == Some(&[])
+            && names.all(|name| {
+                let Some(child) = self.find_child(slot, name) else { return false };
+                (slot, end) = (child, end + 1 + name.len());
+                // Without an extra, the node could go and the era stay.
+                if self.slots.get(child).extra != NONE {
+                    near.way.push((end as u32, child));
+                }
+                true
+            });
+        let (end, parent) = last(near);
+        (near.slot, near.era) = (parent, self.era);
+        near.path.truncate(start);
+        near.path.push_str(&path[start..end]);
+        is_found.then_some(slot)
+    }
+
+    /// Works like [`Tree::find_near`], for a change.
+    pub(crate) fn locate(&mut self, path: &str) -> Option<u32> {
+        let mut near = std::mem::take(&mut self.near);
+        let found = self.find_near(path, &mut near);
+        self.near = near;
+        found
+    }
+
+    /// Works like [`Tree::find_parent`], for a change.
+    pub(crate) fn locate_parent(&mut self, path: &str) -> Option<u32> {
+        let mut near = std::mem::take(&mut self.near);
+        let found = self.find_parent(path, &mut near);
+        self.near = near;
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{NoopSink, TreeOptions};
+    use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
+    use oxkeeper_proto::txn::{LoggedTxn, Txn};
+
+    fn apply(tree: &mut Tree, txn: Txn<'_>) {
+        let header = TxnHeader { zxid: tree.last_zxid().0 + 1, ..TxnHeader::default() };
+        assert_eq!(
+            tree.apply(&LoggedTxn { header, txn, digest: None }, &mut NoopSink).err,
+            oxkeeper_proto::ErrorCode::OK
+        );
+    }
+
+    fn create(tree: &mut Tree, path: &str) {
+        apply(
+            tree,
+            Txn::Create(CreateTxn {
+                path: Some(path.into()),
+                parent_c_version: -1,
+                ..CreateTxn::default()
+            }),
+        );
+    }
+
+    #[test]
+    fn a_remembered_parent_is_forgotten_when_it_goes() {
+        let mut near = ParentCache::default();
+        let mut tree = Tree::new(TreeOptions::default());
+        for path in ["/a", "/a/b", "/a/b/c"] {
+            create(&mut tree, path);
+        }
+        assert!(
+            tree.get_near("/a/b/c", &mut near).is_some()
+                && tree.get_near("/a/b/d", &mut near).is_none()
+        );
+        for path in ["/a/b/c", "/a/b"] {
+            apply(&mut tree, Txn::Delete(DeleteTxn { path: Some(path.into()) }));
+        }
+        // This takes the slot of /a/b.
+        create(&mut tree, "/a/x");
+        create(&mut tree, "/a/x/c");
+        assert!(tree.get_near("/a/b/c", &mut near).is_none());
+        assert!(tree.get_near("/a/x/c", &mut near).is_some());
+        let other = Tree::new(TreeOptions::default());
+        assert!(other.get_near("/a/x/c", &mut near).is_none());
+    }
+
+    #[test]
+    fn the_same_paths_name_a_node_as_without_a_remembered_parent() {
+        let mut tree = Tree::new(TreeOptions::default());
+        create(&mut tree, "/a");
+        let deep =
+            ["/a/b", "/a/bb", "/a/b/çççç", "/a/b/çççç/d", "/a/bb/d", "/a/b/çççé", "/a/b/çççé/e"];
+        deep.iter().for_each(|path| create(&mut tree, path));
+        let paths = [
+            "/a/b/çççç/d",
+            "/a/b/çççç/d/e",
+            "/a/b/çççé/d",
+            "/a/b/çççé/e",
+            "/a/bb/d",
+            "/a/bbb/d",
+            "",
+            "/",
+            "//",
+            "///",
+            "a",
+            "a/b",
+            "/a",
+            "/a/",
+            "//a",
+            "/a/b",
+            "/a//b",
+            "/a/b/",
+            "/b",
+            "/zookeeper/quota",
+            "\0",
+            "/\0",
+        ];
+        for before in paths {
+            for path in paths {
+                let mut near = ParentCache::default();
+                let _ = tree.get_near(before, &mut near);
+                assert_eq!(
+                    tree.find_near(path, &mut near),
+                    tree.find(path),
+                    "{path:?} after {before:?}"
+                );
+                assert_eq!(tree.find_parent(before, &mut near), tree.find(before), "{path:?}");
+                assert_eq!(tree.find_near(path, &mut near), tree.find(path), "{before:?}");
+            }
+        }
+    }
+}

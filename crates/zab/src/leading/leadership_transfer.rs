@@ -1,0 +1,276 @@
+//! Leadership transfer. The leader finds the followers that can take over, awaits the commits of
+//! what it has proposed, and names its successor, which leads without an election. The followers
+//! close the links, not the leader: the last commits could otherwise be lost in transit.
+//!
+//! An election only chooses who tries to lead. Whether it may lead depends on the promises and
+//! acknowledgements of a quorum, as always, so being named by the last leader is as good as any
+//! vote.
+
+use super::Leading;
+use super::survey::Survey;
+use crate::input::{Departure, Input};
+use crate::learner::{Learner, Stage};
+use crate::packet::{LeaderFlags, Packet, PacketKind};
+use crate::probe::Probe;
+use crate::quorum::Sid;
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
+use log::{info, warn};
+use oxkeeper_proto::mutant;
+
+/// How long a leader looks for a successor, milliseconds. A server's second address is tried after
+/// one second.
+const SURVEY_MS: u64 = 1500;
+/// Servers before 0.3.0 cannot be probed. They become eligible when this much of [`SURVEY_MS`]
+/// remains.
+const TRUST_MS: u64 = 1200;
+/// How long it then waits for its last commits, milliseconds.
+const DRAIN_TIMEOUT_MS: u64 = 1000;
+/// The round trips of a survey with TLS and SASL, which add to its limit.
+const SURVEY_ROUND_TRIPS: u64 = 8;
+/// How long the leader waits for the notified followers to disconnect.
+const DISCONNECT_TIMEOUT_MS: u64 = 200;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// No follower is known to be fit yet. Writes continue.
+    Surveying,
+    /// New writes wait, and the last proposals are being committed.
+    Draining,
+    /// The followers know who leads next.
+    Announced,
+}
+
+/// A transfer that has begun.
+pub(super) struct LeadershipTransfer {
+    departure: Departure,
+    /// The follower that the operator has chosen.
+    to: Option<Sid>,
+    step: Step,
+    /// The end of the step, milliseconds.
+    deadline_ms: u64,
+    survey: Survey,
+    /// Servers that cannot be checked count as reachable, and as reaching all others.
+    trusts: bool,
+}
+
+impl LeadershipTransfer {
+    pub fn owns(&self, input: &Input) -> bool {
+        self.survey.prober.owns(input)
+    }
+}
+
+impl Leading {
+    pub fn is_handing_over(&self) -> bool {
+        self.hand_over.is_some()
+    }
+
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step != Step::Surveying)
+    }
+
+    pub(super) fn has_named_successor(&self) -> bool {
+        self.hand_over.as_ref().is_some_and(|hand_over| hand_over.step == Step::Announced)
+    }
+
+    pub(super) fn hand_over_deadline_ms(&self) -> u64 {
+        self.hand_over.as_ref().map_or(u64::MAX, |it| match it.step {
+            Step::Surveying | Step::Draining => it.deadline_ms.min(it.survey.next_timer_ms()),
+            Step::Announced => it.deadline_ms,
+        })
+    }
+
+    pub(super) fn begin_hand_over(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        departure: Departure,
+        to: Option<Sid>,
+    ) {
+        let is_under_way = self.hand_over.as_ref().is_some_and(|it| {
+            it.departure != Departure::Follow || (it.departure, it.to) == (departure, to)
+        });
+        if !self.is_established()
+            || self.is_standalone
+            || self.has_named_successor()
+            || is_under_way
+        {
+            return;
+        }
+        if departure == Departure::Follow && !self.may_hand_over(shared, to) {
+            return warn!("Leadership transfer failed: no eligible follower");
+        }
+        info!(
+            "Starting leadership transfer with {} outstanding proposals",
+            shared.history.outstanding()
+        );
+        let round_trip_ms = shared.leases.lock().round_trip_ms().min(DRAIN_TIMEOUT_MS / 2);
+        let deadline_ms = now_ms + SURVEY_MS + SURVEY_ROUND_TRIPS * round_trip_ms;
+        let survey = self.hand_over.take().map(|earlier| earlier.survey).unwrap_or_default();
+        self.hand_over = Some(Box::new(LeadershipTransfer {
+            departure,
+            to,
+            step: Step::Surveying,
+            deadline_ms,
+            survey,
+            trusts: false,
+        }));
+    }
+
+    /// Handles the answer of a follower to a probe.
+    pub(super) fn take_probe(&mut self, shared: &Shared, at: usize, packet: &Packet) {
+        if let (Some(hand_over), Some(answer)) = (&mut self.hand_over, Probe::of_packet(packet)) {
+            hand_over.survey.hear(shared, self.learners[at].sid, answer);
+        }
+    }
+
+    /// Handles the outcome of a probe of this leader.
+    pub(super) fn take_own_probe(&mut self, shared: &mut Shared, input: &Input) {
+        if let Some(LeadershipTransfer { survey, .. }) = self.hand_over.as_deref_mut()
+            && let Some(reached) = survey.prober.take(shared, input)
+        {
+            survey.hear(shared, shared.me(), Probe::Port(reached));
+        }
+    }
+
+    pub fn end_probes(&mut self, shared: &mut Shared) {
+        self.hand_over.iter_mut().for_each(|hand_over| hand_over.survey.prober.close(shared));
+    }
+
+    /// Takes the next steps of a transfer, if one is in progress.
+    ///
+    /// # Errors
+    /// The role ends.
+    #[inline]
+    pub(super) fn continue_hand_over(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+    ) -> Result<(), Reason> {
+        let Some(mut hand_over) = self.hand_over.take() else { return Ok(()) };
+        if self.advance(now_ms, shared, &mut hand_over) {
+            self.hand_over = Some(hand_over);
+            return Ok(());
+        }
+        hand_over.survey.prober.close(shared);
+        if hand_over.step == Step::Announced || hand_over.departure != Departure::Follow {
+            // Without a successor the others hold an election, as when a ZooKeeper leader stops.
+            return Err(LEADERSHIP_TRANSFERRED);
+        }
+        warn!(
+            "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
+             and not stopping; this server remains the leader"
+        );
+        for learner in self.learners.iter().filter(|l| understands(l) && l.supports_probes) {
+            shared.send(learner.link, Probe::Cancel.to_packet());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the transfer has to wait for more.
+    fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut LeadershipTransfer) -> bool {
+        if it.step == Step::Announced {
+            debug_assert!(
+                shared.history.outstanding() == 0
+                    || mutant!(HandedOverEarly)
+                    || mutant!(ProposedDuringTransfer),
+                "handed-over-complete: uncommitted proposals after naming the successor"
+            );
+            return now_ms < it.deadline_ms && self.learners.iter().any(was_told);
+        }
+        let voters: Vec<_> = self.learners.iter().filter(|learner| understands(learner)).collect();
+        let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
+        it.survey.ask(now_ms, shared, &voters, &candidates);
+        it.trusts |= it.step == Step::Surveying && now_ms + TRUST_MS >= it.deadline_ms;
+        let trusts = it.trusts || self.candidates(shared, it.to).all(|l| !l.supports_probes);
+        let fit: Vec<_> =
+            self.candidates(shared, it.to).filter(|l| self.is_fit(shared, it, l, trusts)).collect();
+        let must_leave = it.departure != Departure::Follow;
+        let is_hopeless =
+            now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
+        if it.step == Step::Surveying && (!fit.is_empty() || (must_leave && is_hopeless)) {
+            (it.step, it.deadline_ms) = (Step::Draining, now_ms + DRAIN_TIMEOUT_MS);
+        }
+        // `handed-over-complete`: wait until every proposal is committed, so that its client has
+        // the answer before the links close.
+        let is_drained = shared.history.outstanding() == 0 || mutant!(HandedOverEarly);
+        if it.step == Step::Draining && is_drained {
+            let last = shared.history.last_committed();
+            let successor = fit.iter().filter(|l| l.has_all_through(last)).map(|l| l.sid).max();
+            let Some(successor) = successor else {
+                return !fit.is_empty() && now_ms < it.deadline_ms;
+            };
+            info!("Transferring leadership to server {successor}; last committed zxid is {last}");
+            self.announce(shared, successor);
+            (it.step, it.deadline_ms) = (Step::Announced, now_ms + DISCONNECT_TIMEOUT_MS);
+        }
+        now_ms < it.deadline_ms
+    }
+
+    /// Returns whether a follower could take over, or `to` if that is one, while this server
+    /// continues as a follower.
+    pub fn may_hand_over(&self, shared: &Shared, to: Option<Sid>) -> bool {
+        self.candidates(shared, to).next().is_some()
+            && self.may_have_successor(shared, Departure::Follow)
+    }
+
+    fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
+        let can_lead = move |l: &&Learner| {
+            understands(l)
+                && shared.quorum.is_voter(l.sid)
+                && shared.quorum.weight(l.sid) != 0
+                && to.is_none_or(|wanted| wanted == l.sid)
+        };
+        self.learners.iter().filter(can_lead)
+    }
+
+    /// Returns whether a candidate is not stopping, and a quorum would follow it and can reach it
+    /// (`successor-is-fit`).
+    fn is_fit(
+        &self,
+        shared: &Shared,
+        hand_over: &LeadershipTransfer,
+        candidate: &Learner,
+        trusts: bool,
+    ) -> bool {
+        let has_reached = |sid| hand_over.survey.has_reached(sid, candidate);
+        let follows = |l: &Learner| {
+            understands(l) && if l.supports_probes { has_reached(l.sid) } else { trusts }
+        };
+        follows(candidate)
+            && shared.is_quorum(|sid| match sid == shared.me() {
+                true => hand_over.departure == Departure::Follow && has_reached(sid),
+                false => self.learners.iter().any(|l| l.sid == sid && follows(l)),
+            })
+    }
+
+    /// Returns whether those that accept a named successor are a quorum.
+    fn may_have_successor(&self, shared: &Shared, departure: Departure) -> bool {
+        let stays = departure == Departure::Follow;
+        shared.is_quorum(|sid| {
+            (stays && sid == shared.me())
+                || self.learners.iter().any(|l| l.sid == sid && understands(l))
+        })
+    }
+
+    fn announce(&self, shared: &mut Shared, successor: Sid) {
+        let data = LeaderFlags { successor: Some(successor), ..LeaderFlags::default() }.encode();
+        for learner in self.learners.iter().filter(|learner| was_told(learner)) {
+            shared.send(
+                learner.link,
+                Packet::with_data(PacketKind::PING, self.last_proposed, data.clone()),
+            );
+        }
+        shared.successor = Some(successor);
+    }
+}
+
+/// Returns whether the learner is notified of the successor.
+fn was_told(learner: &Learner) -> bool {
+    learner.stage == Stage::Serving && learner.past.is_some()
+}
+
+/// Returns whether a follower accepts the successor that this leader names.
+fn understands(learner: &Learner) -> bool {
+    was_told(learner) && !learner.is_observer
+}

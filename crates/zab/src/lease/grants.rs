@@ -1,0 +1,147 @@
+//! The leader's record of the leases it has granted, used to decide when a session may expire.
+//!
+//! A client must be disconnected before its session expires, or it could keep using a lock that
+//! another client has acquired (`told-before-expiry`). The leader does not see the clients of a
+//! learner. It only gets *session reports*: twice per tick, the learner's PING reply lists the
+//! sessions that were active. Reports can be delayed or lost, so a missing one does not prove that
+//! a client is gone.
+//!
+//! Before it expires a session, the leader therefore needs one of two proofs from every learner
+//! that may be serving the client:
+//!
+//! - The learner's reports cover two thirds of the session timeout without listing the session.
+//!   By then the client has dropped the connection itself.
+//! - The learner's [`lease`] has run out, so it has closed the connection.
+//!
+//! Leases are per server, not per session, so heartbeats do not grow with the number of clients.
+
+use crate::lease::{self, SessionLocation, member_bit};
+use crate::quorum::Sid;
+use oxkeeper_proto::mutant;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Limits `holders` and `previous_connections`. It equals the maximum number of learner
+/// connections.
+const MAX_HOLDERS: usize = 1024;
+
+pub(super) struct Grants {
+    pub epoch: i64,
+    /// When this leader was elected. This is the lower bound of [`Self::confirmed_ms`].
+    elected_ms: u64,
+    /// The directly connected learners that have finished synchronising.
+    learners: Vec<Sid>,
+    holders: BTreeMap<Sid, Holder>,
+    /// The records of learners' previous connections, oldest first. A learner that reconnects or
+    /// restarts loses the session activity it had not reported yet. Its new reports prove nothing
+    /// about that period, so the leader waits for the old lease to run out.
+    previous_connections: VecDeque<Holder>,
+}
+
+/// The lease of one learner during one connection. Times are on the leader's clock, except
+/// `since_ms`.
+#[derive(Clone, Copy, Default)]
+struct Holder {
+    /// Identifies the connection: when the learner began to request leases, on its own clock.
+    since_ms: u64,
+    /// When the lease was last renewed. The learner counts it from this time or an earlier one.
+    granted_ms: u64,
+    /// The latest leader timestamp that the learner has echoed, which proves that it was still
+    /// following at that time.
+    confirmed_ms: u64,
+    /// The learner has reported all session activity before this time. `None` until its first
+    /// report to this leader: it may have kept any client connected during the election.
+    reported_ms: Option<u64>,
+    /// The servers through which its reports have arrived (itself or its observer masters), as a
+    /// mask of [`member_bit`]s.
+    report_routes: u64,
+}
+
+impl Grants {
+    pub fn new(epoch: i64, elected_ms: u64) -> Self {
+        Self {
+            epoch,
+            elected_ms,
+            learners: Vec::new(),
+            holders: BTreeMap::new(),
+            previous_connections: VecDeque::new(),
+        }
+    }
+
+    pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
+        self.learners.clear();
+        self.learners.extend(learners);
+    }
+
+    /// Renews the lease of learner `to`, whose reports arrive through `via`: itself or its observer
+    /// master.
+    ///
+    /// Returns false if the table is full, `via` is disconnected, or the observer master has
+    /// stopped renewing its own lease. No reports could arrive in the last two cases, so a lease
+    /// would keep the sessions from ever expiring.
+    pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
+        let is_carried = self.learners.contains(&via)
+            && (via == to || now_ms < self.granted_ms(via) + lease::MIN_ANSWER_MS);
+        if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
+            return false;
+        }
+        // An observer behind an observer master drops its clients during an election, so there is
+        // no need to wait for its first report.
+        let holder = self.holders.entry(to).or_insert(Holder {
+            since_ms,
+            reported_ms: (via != to).then_some(0),
+            ..Holder::default()
+        });
+        if holder.since_ms != since_ms {
+            if self.previous_connections.len() >= MAX_HOLDERS {
+                self.previous_connections.pop_front();
+            }
+            self.previous_connections.push_back(*holder);
+            (holder.since_ms, holder.reported_ms) = (since_ms, holder.reported_ms.map(|_| 0));
+        }
+        holder.granted_ms = holder.granted_ms.max(now_ms);
+        holder.confirmed_ms = holder.confirmed_ms.max(echo_ms);
+        holder.report_routes |= member_bit(via);
+        true
+    }
+
+    pub fn reported(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
+        if let Some(holder) =
+            self.holders.get_mut(&from).filter(|holder| holder.since_ms == since_ms)
+        {
+            holder.reported_ms = holder.reported_ms.max(Some(through_ms));
+        }
+    }
+
+    pub fn granted_ms(&self, sid: Sid) -> u64 {
+        self.holders.get(&sid).map_or(0, |holder| holder.granted_ms)
+    }
+
+    pub fn confirmed_ms(&self, sid: Sid) -> u64 {
+        self.holders.get(&sid).map_or(0, |holder| holder.confirmed_ms).max(self.elected_ms)
+    }
+
+    /// Returns the earliest time at which the session may expire: when the last lease runs out
+    /// among the learners that may be serving its client. Returns 0 if there are none.
+    pub fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
+        // A learner may be serving the client if it has reported the session to this leader, and
+        // its reports do not yet reach the client's read timeout. A newer report may be queued
+        // behind a large write, or lost with the connection. A learner that has not reported at all
+        // may have kept any client during the election.
+        let may_have_client = |holder: &&Holder| match holder.reported_ms {
+            Some(reported_ms) => {
+                holder.report_routes & session.members != 0
+                    && reported_ms < session.silent_ms
+                    && !mutant!(LeaseNotAwaited)
+            }
+            None => true,
+        };
+        let last_ms = self
+            .holders
+            .values()
+            .chain(&self.previous_connections)
+            .filter(may_have_client)
+            .map(|holder| holder.granted_ms)
+            .max();
+        last_ms.map_or(0, |granted_ms| granted_ms + lease::expiry_ms(session.timeout_ms))
+    }
+}

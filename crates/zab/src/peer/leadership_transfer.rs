@@ -1,0 +1,64 @@
+//! Reports the state of a leadership transfer, and measures the time spent without a leader.
+
+use super::{ElectionCause, Peer, State};
+use crate::quorum::Sid;
+use log::info;
+
+/// How long a named successor waits until a quorum has connected, milliseconds. Then there is an
+/// election after all. A follower tries the successor's second address after one second.
+pub(super) const SUCCESSOR_TIMEOUT_MS: u64 = 1500;
+
+impl Peer {
+    /// Whether this leader is about to name its successor, or has done so. Requests that need a
+    /// transaction should wait for the end of its role.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        matches!(&self.state, State::Leading(leading) if leading.is_draining())
+    }
+
+    /// Why this server has no leader; `None` while it serves.
+    pub fn election_cause(&self) -> Option<ElectionCause> {
+        self.leaderless.map(|(_, cause)| cause)
+    }
+
+    /// Whether this server leads, and a leadership transfer is in progress.
+    pub fn is_handing_over(&self) -> bool {
+        matches!(&self.state, State::Leading(leading) if leading.is_handing_over())
+    }
+
+    /// Returns whether [`crate::Input::HandOver`] can succeed while this server keeps running.
+    /// ZooKeeper voters, and Oxkeeper voters without leadership transfer, may prevent that.
+    pub fn may_hand_over(&self, to: Option<Sid>) -> bool {
+        match &self.state {
+            State::Leading(leading) => {
+                leading.is_established() && leading.may_hand_over(&self.shared, to)
+            }
+            State::Following(following) => to == Some(self.me()) && following.may_lead_next(),
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
+        }
+    }
+
+    /// Measures how long this server had no leader, once it has one.
+    pub(super) fn note_leader(&mut self, now_ms: u64) {
+        if !self.is_serving() {
+            return;
+        }
+        let Some((since_ms, cause)) = self.leaderless.take() else { return };
+        (self.shared.obstacle, self.shared.unanswered) = (None, None);
+        self.shared.wants_diff = false;
+        self.update_isolation(now_ms);
+        let ms = now_ms.saturating_sub(since_ms);
+        let counts = &mut self.shared.counts;
+        counts.found_after[cause as usize] += 1;
+        counts.leaderless_ms += ms;
+        (counts.last_leaderless_ms, counts.last_cause) = (ms, cause);
+        if self.election.is_some() {
+            let leader = self.upstream().map_or(-1, |sid| sid.0);
+            info!(
+                "Leader {leader} of epoch {:x} was found after {ms} ms without one; cause: {}",
+                self.epoch(),
+                cause.name()
+            );
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Lets the thread that applied a transaction send the reply itself while the connection's reactor
+//! is asleep. This saves one thread wake-up in the latency of a single write.
+
+use super::Reactor;
+use crate::clients::deadlines::earlier;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::system::locks::unpoisoned;
+use oxkeeper_replica::front::Front;
+use oxkeeper_replica::inbox::Item;
+use oxkeeper_replica::request::Now;
+
+impl Reactor {
+    /// Sends the pending replies from the calling thread. It only try-locks, because the caller may
+    /// hold another reactor. Returns false if the reactor must be woken after all.
+    pub(super) fn reply_directly(
+        &mut self,
+        now: Now,
+        handle: &ReactorHandle,
+        max_replies: usize,
+    ) -> bool {
+        // The reactor may have woken since the caller checked, and be about to sleep again. It
+        // would then miss work that is left over here, whereas it always checks its inbox.
+        if !handle.wakeup.is_asleep() {
+            return false;
+        }
+        let Ok(mut front) = handle.front.try_lock() else { return false };
+        let are_few = |items: &[Item]| {
+            items.len() <= max_replies
+                && items.iter().all(|item| matches!(item, Item::Reply { .. }))
+        };
+        if !are_few(&unpoisoned(handle.shared.inbox.lock()).items) {
+            return false;
+        }
+        self.drain(now, &mut front);
+        // The replies go last: the next requests of their clients may wake the thread at once.
+        self.record(now, &mut front);
+        self.stopwatch.is_borrowed = true;
+        self.send_outputs(now, &mut front);
+        self.stopwatch.is_borrowed = false;
+        front.balance(&mut self.outputs.ledger);
+        self.can_stay_asleep(&mut front)
+    }
+
+    /// Returns whether the thread can continue sleeping.
+    fn can_stay_asleep(&self, front: &mut Front) -> bool {
+        let has_earlier_deadline = earlier(self.deadlines.next_ms(), front.next_timer_ms())
+            .is_some_and(|next_ms| self.wakes_by_ms.is_none_or(|by_ms| next_ms < by_ms));
+        self.ready.is_empty()
+            && self.outputs.queue.is_empty()
+            && front.submissions().is_empty()
+            && !has_earlier_deadline
+    }
+}

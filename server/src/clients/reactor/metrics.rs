@@ -1,0 +1,114 @@
+//! Flushes a reactor's request statistics into the server's metrics once per loop iteration, and
+//! logs slow requests with their likely cause.
+
+use super::*;
+use oxkeeper_replica::flow::Wait;
+use oxkeeper_replica::front::SlowRequest;
+
+impl Reactor {
+    /// Moves the statistics of the front to the metrics.
+    pub(super) fn record(&mut self, now: Now, front: &mut Front) {
+        let (recorder, stats) = (self.recorder.batch(), front.stats());
+        recorder.packets_received(stats.received - self.received_before);
+        recorder.packets_sent(stats.sent - self.sent_before);
+        (self.received_before, self.sent_before) = (stats.received, stats.sent);
+        recorder.add(Counter::BytesReceivedCount, take(&mut stats.received_bytes));
+        if stats.watch_bytes | stats.stale_replies | stats.large_rejected != 0 {
+            recorder.add(Counter::WatchBytes, take(&mut stats.watch_bytes));
+            recorder.add(Counter::StaleReplies, take(&mut stats.stale_replies));
+            recorder.add(Counter::LargeRequestsRejected, take(&mut stats.large_rejected));
+        }
+        if let Some(Sizes { last, min, max }) = stats.sizes.take() {
+            recorder.response_sizes(ResponseSizes {
+                last: last as i64,
+                min: min as i64,
+                max: max as i64,
+            });
+        }
+        if stats.connects > 0 {
+            recorder.add(Counter::ConnectionRequestCount, take(&mut stats.connects));
+            recorder.add(Counter::ConnectionRevalidateCount, take(&mut stats.revalidations));
+            recorder.add(Counter::ConnectionRejected, take(&mut stats.throttled_connects));
+            recorder.observe_all(
+                Summary::ConnectionTokenDeficit,
+                stats.token_deficits.drain(..).map(|deficit| deficit as i64),
+            );
+        }
+        if !stats.long_frames.is_empty() {
+            self.services.health.limits.note_frames(now.mono_ms, stats.long_frames.drain(..));
+        }
+        if !stats.answered.is_empty() {
+            self.record_answered(now, stats);
+            if stats.slowest.is_some() {
+                self.log_slow_request(stats);
+            }
+        }
+    }
+
+    /// Logs the slowest request of a turn with what is known of the cause.
+    #[cold]
+    fn log_slow_request(&mut self, stats: &mut FrontStats) {
+        let Some(slowest) = stats.slowest.take() else { return };
+        let SlowRequest { op, path, session, peer, latency_ms, wait, others } = slowest;
+        let now_ms = clock::now_ms();
+        self.slow_log_limiter.leave_out(others);
+        let Some(more) = self.slow_log_limiter.pass(now_ms) else { return };
+        let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
+        let sync_ms = self.services.slow_sync.delayed(now_ms, latency_ms);
+        let behind = if op.is_read() {
+            ", and this read was queued behind a write of the same session"
+        } else {
+            ""
+        };
+        let cause = match (wait, sync_ms, heavy) {
+            (Some(Wait::Commit), Some(sync_ms), _) => {
+                format!("an fsync of the transaction log took {sync_ms} ms{behind}")
+            }
+            (Some(Wait::Commit), None, _) => format!(
+                "it waited for a commit, with no slow local fsync; {} requests are \
+                 outstanding{behind}",
+                self.dispatcher.core().in_flight()
+            ),
+            (Some(Wait::RateLimit), ..) => "a rate limit delayed it".to_owned(),
+            (Some(Wait::Memory), ..) => {
+                "it waited for memory because unsent responses exceed oxkeeper.maxUnsentBytes"
+                    .to_owned()
+            }
+            (None, ..) => "the time was spent processing it".to_owned(),
+            (Some(_), _, Some((other, address, _))) if other != session => format!(
+                "its I/O thread was busy, most recently with session {other} from {}",
+                JavaAddress(address)
+            ),
+            (Some(_), _, Some(_)) => {
+                "it was queued behind expensive requests of the same session".to_owned()
+            }
+            (Some(_), _, None) => {
+                "it was queued behind other requests, or the client was slow to read earlier \
+                 responses"
+                    .to_owned()
+            }
+        };
+        let path = if path.is_empty() { path } else { format!(", path {path}") };
+        warn!(
+            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, \
+             client {}{path}{more}",
+            op.short_name(),
+            JavaAddress(peer)
+        );
+    }
+
+    fn record_answered(&self, now: Now, stats: &mut FrontStats) {
+        let recorder = &self.recorder;
+        recorder.add(Counter::ResponseBytes, take(&mut stats.response_bytes));
+        for AnsweredRun { op, latency_ms, count } in stats.answered.drain(..) {
+            let kind = if op.is_read() { RequestKind::Read } else { RequestKind::Update };
+            recorder.requests_done(kind, latency_ms as i64, count);
+            recorder.count_operations(op, count);
+        }
+        self.services.note_paths(now, &mut stats.reads.paths);
+        stats.reads.paths.note_one_of(self.services.busy_paths.one_of());
+        stats.reads.bytes.drain(|name, bytes, times| {
+            recorder.observe_times_for(SummarySet::ReadPerNamespace, name, bytes as i64, times);
+        });
+    }
+}

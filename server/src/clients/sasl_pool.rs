@@ -1,0 +1,65 @@
+//! A thread pool for SASL steps that may block, such as Kerberos reading its keytab. Running them
+//! here keeps a slow disk from stalling the client I/O threads.
+
+use crate::clients::tasks::{ReactorTask, Tasks};
+use crate::dispatch::services::Services;
+use crate::system::clock;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::{ShutdownStage, ThreadGroup};
+use log::warn;
+use oxkeeper_base::log_limiter::LogLimiter;
+use oxkeeper_replica::front::SaslStep;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+
+/// A step takes less than a millisecond unless the disk is slow, so a few threads suffice.
+const THREADS: usize = 4;
+
+/// A SASL step and the reactor that gets its result. The queue is bounded because a connection has
+/// at most one step pending.
+pub struct Step {
+    pub reactor: usize,
+    pub step: SaslStep,
+}
+
+/// Starts the threads if the SASL mechanism can block. They exit when the reactors drop the sender.
+///
+/// # Errors
+/// A thread cannot be spawned.
+pub fn start(
+    threads: &mut ThreadGroup,
+    services: &Services,
+    tasks: &Tasks,
+) -> Result<Option<Sender<Step>>, Failure> {
+    if !services.schemes.sasl().is_some_and(|sasl| sasl.logins.may_block()) {
+        return Ok(None);
+    }
+    let (sender, steps) = channel();
+    let steps = Arc::new(Mutex::new(steps));
+    for index in 1..=THREADS {
+        let (tasks, steps) = (tasks.clone(), steps.clone());
+        threads.spawn(
+            ShutdownStage::FourLetterCommands,
+            &format!("SaslLogin-{index}"),
+            move || run(&tasks, &steps),
+        )?;
+    }
+    Ok(Some(sender))
+}
+
+fn run(tasks: &Tasks, steps: &Mutex<Receiver<Step>>) {
+    let mut gate: LogLimiter = LogLimiter::default();
+    // The lock is held while waiting, and not during a step.
+    while let Ok(Step { reactor, mut step }) = { unpoisoned(steps.lock()).recv() } {
+        step.run();
+        if tasks[reactor].push(ReactorTask::Login(step)).is_err()
+            && let Some(more) = gate.pass(clock::now_ms())
+        {
+            warn!(
+                "Dropped a SASL response because a client I/O thread is overloaded; the client \
+                 must authenticate again. Add CPUs, or reduce the connection rate{more}"
+            );
+        }
+    }
+}

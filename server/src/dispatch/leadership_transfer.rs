@@ -1,0 +1,99 @@
+//! Starts leadership transfers: on an operator's request, for a reload, or during a graceful
+//! shutdown. A server that shuts down first drains its clients and then, if it is the leader, lets
+//! a follower take over without an election.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_replica::core::Input;
+use oxkeeper_zab::{Departure, Role};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long a shutdown waits for outstanding client requests.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the transfer. The core normally gives up earlier, unless its lock is contended.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(7);
+const INTERVAL: Duration = Duration::from_millis(1);
+
+/// The role requested for this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestedRole {
+    /// Become the leader.
+    Lead,
+    /// Give up the leadership.
+    Follow,
+}
+
+/// Requests a leadership transfer unless this server already has that role. Returns false if none
+/// is possible, for example because the other servers run ZooKeeper.
+pub fn ask(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
+    let to = {
+        let core = dispatcher.core();
+        let peer = core.peer();
+        if dispatcher.links.is_none() || !peer.is_serving() {
+            return false;
+        }
+        if (requested == RequestedRole::Lead) == (peer.role() == Role::Leading) {
+            return true;
+        }
+        let to = (requested == RequestedRole::Lead).then(|| peer.me());
+        if !peer.may_hand_over(to) {
+            return false;
+        }
+        to
+    };
+    let direction = if requested == RequestedRole::Lead { "to" } else { "away from" };
+    info!("Requesting a leadership transfer {direction} this server");
+    dispatcher
+        .handle(dispatcher.services.now(), [Input::HandOver { departure: Departure::Follow, to }]);
+    true
+}
+
+/// Sets whether this server is about to stop or reload, so that no leader names it as successor.
+pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
+    if dispatcher.links.is_some() {
+        dispatcher.handle(dispatcher.services.now(), [Input::Stopping(is_stopping)]);
+    }
+}
+
+/// Drains the client connections, then transfers the leadership if this server has it.
+pub fn before_stop(dispatcher: &Dispatcher) {
+    set_stopping(dispatcher, true);
+    dispatcher.services.leave();
+    dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+    let has_clients = || {
+        dispatcher
+            .reactors
+            .iter()
+            .any(|reactor| unpoisoned(reactor.front.lock()).connections().any(|c| c.timeout_ms > 0))
+    };
+    if !waits_for(DRAIN_TIMEOUT, || !has_clients()) {
+        info!(
+            "Timed out waiting for outstanding requests at shutdown; closing their connections \
+             without a response"
+        );
+    }
+    let leads = || dispatcher.services.status.get().leads_ensemble();
+    if leads() {
+        dispatcher.handle(
+            dispatcher.services.now(),
+            [Input::HandOver { departure: Departure::Stop, to: None }],
+        );
+        if !waits_for(TRANSFER_TIMEOUT, || !leads()) {
+            warn!("Leadership transfer timed out; shutting down while still the leader");
+        }
+    }
+}
+
+/// Returns whether it was done within the limit.
+fn waits_for(limit: Duration, is_done: impl Fn() -> bool) -> bool {
+    let begun = Instant::now();
+    while !is_done() {
+        if begun.elapsed() > limit {
+            return false;
+        }
+        thread::sleep(INTERVAL);
+    }
+    true
+}

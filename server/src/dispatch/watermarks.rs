@@ -1,0 +1,103 @@
+//! Keeps sessions from expiring while their pings are still unprocessed inside this server.
+//!
+//! A client's ping, or a learner's list of active sessions, can sit in a socket or a buffer while
+//! the thread that reads it is busy. Each such thread therefore publishes a watermark: the start
+//! time of its last loop iteration whose input has fully reached the core. A session expires only
+//! if its deadline is before the lowest watermark.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Limit on how long a stalled thread delays session expiry. By then its clients have given up and
+/// `/livez` fails, and the locks of dead sessions must eventually be released.
+const MAX_DELAY_MS: u64 = 30_000;
+
+/// A poll returns its oldest events first, so this many full batches reach all that were ready when
+/// the first was taken, with up to 65,000 busy connections in one reactor.
+const FULL_TURNS: u64 = 64;
+
+/// The watermark of one thread, which is its only writer. Aligned to avoid false sharing; x86
+/// fetches cache lines in pairs.
+#[repr(align(128))]
+struct Watermark {
+    through_ms: AtomicU64,
+    /// The beginning of a round that is not complete yet.
+    began_ms: AtomicU64,
+    /// Turns of a reactor that have left events in its poll.
+    full_turns: AtomicU64,
+}
+
+impl Watermark {
+    fn new(now_ms: u64) -> Self {
+        Self { through_ms: now_ms.into(), began_ms: now_ms.into(), full_turns: 0.into() }
+    }
+
+    fn next_round(&self, now_ms: u64) {
+        self.through_ms.fetch_max(self.began_ms.swap(now_ms, Ordering::Relaxed), Ordering::Release);
+    }
+}
+
+pub struct InputWatermarks {
+    reactors: Vec<Watermark>,
+    /// `None` on a standalone server.
+    peers: Option<Watermark>,
+}
+
+impl InputWatermarks {
+    pub fn new(reactors: usize, is_member: bool, now_ms: u64) -> Self {
+        Self {
+            reactors: (0..reactors).map(|_| Watermark::new(now_ms)).collect(),
+            peers: is_member.then(|| Watermark::new(now_ms)),
+        }
+    }
+
+    /// Records that a reactor has finished the turn that began at this time. `is_full`: its poll
+    /// may have had more events than the turn took.
+    #[inline]
+    pub fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
+        let heard = &self.reactors[reactor];
+        if !is_full {
+            heard.through_ms.store(began_ms, Ordering::Release);
+        } else if heard.full_turns.fetch_add(1, Ordering::Relaxed).is_multiple_of(FULL_TURNS) {
+            heard.next_round(began_ms);
+        }
+    }
+
+    /// Records that the `QuorumPeer` thread has finished an iteration and starts the next.
+    pub fn peers_begin_round(&self, now_ms: u64) {
+        self.peers.iter().for_each(|peers| peers.next_round(now_ms));
+    }
+
+    /// Returns the lowest watermark. A sleeping thread's watermark does not advance until it is
+    /// woken.
+    pub fn through_ms(&self, now_ms: u64) -> u64 {
+        let times =
+            self.reactors.iter().chain(&self.peers).map(|at| at.through_ms.load(Ordering::Acquire));
+        times.fold(now_ms, u64::min).max(now_ms.saturating_sub(MAX_DELAY_MS))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slowest_thread_decides_unless_it_is_stuck() {
+        let watermarks = InputWatermarks::new(2, true, 100);
+        watermarks.finish_reactor_turn(0, 300, false);
+        watermarks.finish_reactor_turn(1, 200, false);
+        watermarks.peers_begin_round(400);
+        assert_eq!(watermarks.through_ms(500), 100, "the round of the peers is not finished");
+        watermarks.peers_begin_round(450);
+        assert_eq!(watermarks.through_ms(500), 200);
+        assert_eq!(watermarks.through_ms(1000 + MAX_DELAY_MS), 1000);
+    }
+
+    #[test]
+    fn a_reactor_with_full_batches_is_heard_later() {
+        let watermarks = InputWatermarks::new(1, false, 100);
+        (0..FULL_TURNS).for_each(|turn| watermarks.finish_reactor_turn(0, 200 + turn, true));
+        assert_eq!(watermarks.through_ms(500), 100);
+        watermarks.finish_reactor_turn(0, 300, true);
+        assert_eq!(watermarks.through_ms(500), 200);
+    }
+}

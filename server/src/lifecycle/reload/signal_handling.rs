@@ -1,0 +1,116 @@
+//! Receives the shutdown and reload signals without losing any across an exec.
+//!
+//! An exec resets all handlers, and an unhandled signal would kill the process. A signal that every
+//! thread blocks, however, stays pending for the new binary. So all threads block these signals
+//! from the start, except one that only runs the handlers. That thread also blocks them during the
+//! exec.
+
+use oxkeeper_kernel::exec::block_signals;
+use rustix::process::{Signal, getpid, kill_process};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR2};
+use signal_hook::iterator::{Handle, Signals};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, SyncSender, sync_channel};
+use std::{io, thread};
+
+const SIGNALS: [i32; 5] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR2];
+
+/// The reason for a shutdown.
+#[derive(Clone, Copy)]
+pub enum StopReason {
+    Signal(i32),
+    /// A staged snapshot replaces its history.
+    Restore,
+}
+
+/// The thread that receives the signals.
+pub struct Receiver {
+    /// Set by SIGUSR2, also while no server runs.
+    is_wanted: Arc<AtomicBool>,
+    /// Sends a channel to the signal thread, which blocks signals until that channel is closed.
+    holds: mpsc::Sender<mpsc::Receiver<()>>,
+}
+
+/// A [`Receiver`] whose thread does not run yet.
+pub struct Blocked(Arc<AtomicBool>);
+
+/// Signals stay pending until this is dropped.
+pub struct Held(#[expect(dead_code, reason = "dropping it ends the hold")] SyncSender<()>);
+
+impl Receiver {
+    /// Blocks the signals for this thread and for all that it will start.
+    pub fn block() -> io::Result<Blocked> {
+        block_signals(&SIGNALS, true);
+        let is_wanted = Arc::default();
+        signal_hook::flag::register(SIGUSR2, Arc::clone(&is_wanted))?;
+        Ok(Blocked(is_wanted))
+    }
+
+    /// Adds SIGUSR2 to the signals that end a server.
+    pub fn orders(&self, signals: Signals) -> io::Result<SignalRequests> {
+        signals.add_signal(SIGUSR2)?;
+        Ok(SignalRequests { signals, end: None, is_wanted: self.is_wanted.clone() })
+    }
+
+    /// Blocks the signals in the signal thread. Once this returns, no handler is running.
+    pub fn hold(&self) -> Held {
+        // On a rendezvous channel, `send` returns only when the thread has received the message.
+        let (sender, hold) = sync_channel(0);
+        let _ = self.holds.send(hold);
+        let _ = sender.send(());
+        // Raise a reload request again that arrived during this reload, so that the new binary gets
+        // it.
+        if self.is_wanted.swap(false, Ordering::SeqCst) {
+            let _ = kill_process(getpid(), Signal::USR2);
+        }
+        Held(sender)
+    }
+}
+
+impl Blocked {
+    /// Starts the thread. Signals that have no handler by then have their default effect.
+    pub fn receive(self) -> io::Result<Receiver> {
+        let (holds, wanted) = mpsc::channel::<mpsc::Receiver<()>>();
+        thread::Builder::new().name("Signals".to_owned()).spawn(move || {
+            block_signals(&SIGNALS, false);
+            for hold in wanted {
+                block_signals(&SIGNALS, true);
+                hold.iter().for_each(drop);
+                block_signals(&SIGNALS, false);
+            }
+        })?;
+        Ok(Receiver { is_wanted: self.0, holds })
+    }
+}
+
+/// Pending shutdown, restore and reload requests.
+pub struct SignalRequests {
+    signals: Signals,
+    end: Option<StopReason>,
+    is_wanted: Arc<AtomicBool>,
+}
+
+impl SignalRequests {
+    /// Returns a handle that requests a restore when it is closed.
+    pub fn handle(&self) -> Handle {
+        self.signals.handle()
+    }
+
+    /// Returns the pending shutdown request, if any.
+    pub fn end(&mut self) -> Option<StopReason> {
+        let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
+        let restore = self.signals.is_closed().then_some(StopReason::Restore);
+        self.end = self.end.or(signal.map(StopReason::Signal)).or(restore);
+        self.end
+    }
+
+    /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
+    pub fn wait(&mut self) -> Option<StopReason> {
+        while self.end().is_none() && !self.is_wanted.swap(false, Ordering::SeqCst) {
+            self.end =
+                self.signals.wait().find(|signal| *signal != SIGUSR2).map(StopReason::Signal);
+        }
+        self.end
+    }
+}

@@ -1,0 +1,224 @@
+//! SASL authentication between servers (`quorum.auth.*`): loads the credentials from the JAAS file
+//! and starts each exchange.
+
+use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
+use crate::system::failure::Failure;
+use log::info;
+use oxkeeper_config::ensemble::QuorumSaslOptions;
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
+use oxkeeper_kerberos::{Kerberos, KerberosError};
+use oxkeeper_sasl::{
+    DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, Login, Members,
+    QuorumAcceptor, QuorumInitiator, Service,
+};
+use std::fmt;
+use std::path::Path;
+
+/// The host in a service principal that stands for that of the dialled server.
+const ANY_HOST: &str = "_HOST";
+
+/// How servers authenticate to each other.
+pub struct QuorumSasl {
+    /// Whether a server that connects must authenticate.
+    pub are_required: bool,
+    acceptor: Acceptor,
+    /// `None`: this server does not authenticate to others.
+    initiator: Option<Initiator>,
+}
+
+/// How this server authenticates elsewhere.
+enum Initiator {
+    Digest { user: String, password: String },
+    Kerberos { login: oxkeeper_kerberos::Initiator, target: ServicePrincipal },
+}
+
+/// `quorum.auth.kerberos.servicePrincipal`: the name under which the other members accept logins.
+struct ServicePrincipal {
+    service: String,
+    host: String,
+    realm: Option<String>,
+}
+
+impl ServicePrincipal {
+    fn parse(text: &str) -> Option<Self> {
+        let (name, realm) = text.split_once('@').unzip();
+        let (service, host) = name.unwrap_or(text).split_once('/')?;
+        let is_simple = |part: &str| !part.contains(['/', '@']);
+        (!service.is_empty() && is_simple(host) && realm.is_none_or(is_simple)).then(|| Self {
+            service: service.to_owned(),
+            host: host.to_owned(),
+            realm: realm.map(str::to_owned),
+        })
+    }
+}
+
+/// Why this server cannot authenticate by a module.
+#[derive(Debug, thiserror::Error)]
+enum InitiatorError {
+    #[error("the login module needs username and password; add both")]
+    NoUser,
+    #[error(transparent)]
+    Kerberos(KerberosError),
+}
+
+impl QuorumSasl {
+    /// Reads the JAAS file. As in Java, both of its sections must be right even where they are not
+    /// used yet. Returns `None` if servers do not authenticate.
+    ///
+    /// # Errors
+    /// The file or one of its sections is missing or wrong. The exit code is Java's.
+    pub fn open(
+        config: &ServerConfig,
+        options: &QuorumSaslOptions,
+    ) -> Result<Option<Self>, Failure> {
+        if !options.enabled {
+            return Ok(None);
+        }
+        let path = &jaas_file(config).ok_or_else(|| {
+            Failure::unexpected(
+                "quorum.auth.enableSasl=true needs a JAAS file: set \
+                 -Djava.security.auth.login.config=FILE in SERVER_JVMFLAGS"
+                    .to_owned(),
+            )
+        })?;
+        let file =
+            Sections { config, path, file: read_jaas(config, path).map_err(Failure::unexpected)? };
+        let acceptor = file.acceptor(&options.server_section)?;
+        let initiator = file.initiator(&options.learner_section, &options.service_principal)?;
+        if matches!(acceptor, Acceptor::Digest(_)) || matches!(initiator, Initiator::Digest { .. })
+        {
+            match config.raw.0.get("zookeeper.fips-mode") {
+                Some(mode) if mode.eq_ignore_ascii_case("true") => {
+                    let message = format!(
+                        "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
+                         fips-mode=false, or use Kerberos",
+                        path.display()
+                    );
+                    return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
+                }
+                None => {
+                    info!(
+                        "Quorum authentication uses DIGEST-MD5: members that run Apache ZooKeeper \
+                         need fips-mode=false for it"
+                    )
+                }
+                Some(_) => {}
+            }
+        }
+        info!(
+            "quorum.auth: connecting servers {} authenticate; outgoing connections {}",
+            if options.server_requires { "must" } else { "may" },
+            if options.learner_requires { "are authenticated" } else { "are not authenticated" }
+        );
+        Ok(Some(Self {
+            are_required: options.server_requires,
+            acceptor,
+            initiator: options.learner_requires.then_some(initiator),
+        }))
+    }
+
+    /// Whether this server authenticates to others.
+    pub fn has_initiator(&self) -> bool {
+        self.initiator.is_some()
+    }
+
+    /// Begins the authentication of a server that has connected. `hosts` are those of the members.
+    pub fn accept(&self, hosts: &[String]) -> QuorumAcceptor {
+        match &self.acceptor {
+            Acceptor::Digest(users) => {
+                let acceptor =
+                    DigestAcceptor::new(Service::Servers, users.clone(), oxkeeper_tls::random());
+                QuorumAcceptor::new(Box::new(acceptor), Members::AnyUser, self.are_required)
+            }
+            Acceptor::Kerberos(acceptor) => {
+                let acceptor = GssAcceptor::new(acceptor.context());
+                QuorumAcceptor::new(
+                    Box::new(acceptor),
+                    Members::Hosts(hosts.to_vec()),
+                    self.are_required,
+                )
+            }
+        }
+    }
+
+    /// Begins to authenticate to the server on this host. Returns `None` if this server does not
+    /// authenticate. May wait for a KDC.
+    ///
+    /// # Errors
+    /// Kerberos has no credentials for this server.
+    pub fn dial(&self, host: &str) -> Result<Option<QuorumInitiator>, KerberosError> {
+        let initiator: Box<dyn oxkeeper_sasl::Initiator> = match &self.initiator {
+            None => return Ok(None),
+            Some(Initiator::Digest { user, password }) => Box::new(DigestInitiator::new(
+                Service::Servers,
+                user,
+                password,
+                Some(user),
+                oxkeeper_tls::random(),
+            )),
+            Some(Initiator::Kerberos { login, target }) => {
+                let ServicePrincipal { service, host: configured, realm } = target;
+                let host =
+                    if configured == ANY_HOST { host.to_lowercase() } else { configured.clone() };
+                Box::new(GssInitiator::new(match realm {
+                    Some(realm) => login.context_of(&format!("{service}/{host}@{realm}"))?,
+                    None => login.context(service, &host)?,
+                }))
+            }
+        };
+        Ok(Some(QuorumInitiator::new(initiator)))
+    }
+}
+
+/// The JAAS file, for messages with its name.
+struct Sections<'a> {
+    config: &'a ServerConfig,
+    path: &'a Path,
+    file: JaasFile,
+}
+
+impl Sections<'_> {
+    fn open<T, E: fmt::Display>(
+        &self,
+        section: &str,
+        open: impl Fn(&Login) -> Result<T, E>,
+    ) -> Result<T, Failure> {
+        let path = self.path.display();
+        let logins = self.file.logins(section).map_err(|error| {
+            Failure::unexpected(format!("{path}, for quorum authentication: {error}"))
+        })?;
+        let place = format!("{path}, section {section}, for quorum authentication");
+        open_section(self.config, logins, &place, open)
+    }
+
+    fn acceptor(&self, section: &str) -> Result<Acceptor, Failure> {
+        self.open(section, |login| Acceptor::open(self.config, login))
+    }
+
+    fn initiator(&self, section: &str, service_principal: &str) -> Result<Initiator, Failure> {
+        let initiator = self.open(section, |login| match login {
+            Login::Digest(users) => {
+                let (user, password) = users.own().ok_or(InitiatorError::NoUser)?;
+                Ok(Some(Initiator::Digest { user: user.to_owned(), password: password.to_owned() }))
+            }
+            Login::Kerberos(login) => {
+                let Some(target) = ServicePrincipal::parse(service_principal) else {
+                    return Ok(None);
+                };
+                let login = kerberos_settings(self.config).complete(login);
+                Kerberos::load()
+                    .and_then(|kerberos| kerberos.checked_initiator(&login))
+                    .map(|login| Some(Initiator::Kerberos { login, target }))
+                    .map_err(InitiatorError::Kerberos)
+            }
+        })?;
+        initiator.ok_or_else(|| Failure {
+            exit_code: EXIT_INVALID_INVOCATION,
+            message: format!(
+                "quorum.auth.kerberos.servicePrincipal={service_principal} is invalid; allowed: \
+                 service/host, or service/{ANY_HOST} for the host of each member, with or without \
+                 @REALM"
+            ),
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! A registry of the users and principals that have authenticated by SASL, so that a reload can
+//! revalidate them against the new configuration.
+//!
+//! A connection stores only its mapped id, so the original names are kept here. If several names
+//! map to one id and any of them fails revalidation, all connections with that id are closed.
+
+use crate::system::locks::unpoisoned;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use oxkeeper_sasl::{Acceptor, KerberosLogin, Refusal, SaslScheme, Users, Verdict};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+/// The credentials against which clients are authenticated.
+pub enum CredentialSource {
+    /// SASL is disabled.
+    Nobody,
+    Passwords(Arc<Users>),
+    Keytab {
+        principal: String,
+        /// The file as it was at the start.
+        keys: Vec<u8>,
+    },
+}
+
+impl CredentialSource {
+    pub fn of_keytab(login: &KerberosLogin) -> Self {
+        let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
+        let principal = login.principal.clone().unwrap_or_default();
+        Self::Keytab { principal, keys: keys.unwrap_or_default() }
+    }
+}
+
+pub struct SaslRegistry {
+    authority: CredentialSource,
+    scheme: Arc<SaslScheme>,
+    /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
+    names: Mutex<BTreeSet<String>>,
+}
+
+impl fmt::Debug for SaslRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginBook").finish_non_exhaustive()
+    }
+}
+
+impl SaslRegistry {
+    pub fn new(authority: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
+        Arc::new(Self { authority, scheme, names: Mutex::default() })
+    }
+
+    /// Wraps an acceptor so that it records each authenticated name.
+    pub fn watch(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
+        Box::new(Watched { acceptor, book: self.clone() })
+    }
+
+    /// Serialises the users with these ids for [`Self::judge`] in the new binary. Includes the
+    /// Kerberos replay cache, so that used tokens cannot be replayed after a reload.
+    pub fn describe(&self, ids: &BTreeSet<&str>) -> Value {
+        let describe = |name: &String| {
+            let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
+            Some(json!({"name": name, "id": id, "is_super": is_super, "password": self.hash(name)}))
+        };
+        let logins: Vec<Value> =
+            unpoisoned(self.names.lock()).iter().filter_map(describe).collect();
+        let keytab = match &self.authority {
+            CredentialSource::Keytab { principal, keys } => {
+                json!({"principal": principal, "bytes": keys.len(), "hash": hash(keys)})
+            }
+            CredentialSource::Nobody | CredentialSource::Passwords(_) => Value::Null,
+        };
+        let replay_cache = STANDARD.encode(oxkeeper_kerberos::export_replay_cache());
+        json!({"logins": logins, "keytab": keytab, "replay_cache": replay_cache})
+    }
+
+    /// Revalidates the users from before a reload, and records those that are still valid. Returns
+    /// each id, with a reason if its connections must be closed.
+    pub fn judge(&self, described: &Value) -> BTreeMap<String, Option<&'static str>> {
+        // Versions before 0.3.0 send none.
+        let replay_cache = described["replay_cache"].as_str().unwrap_or_default();
+        oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
+        let of_all = self.keytab_close_reason(&described["keytab"]);
+        let mut verdicts = BTreeMap::new();
+        for login in described["logins"].as_array().into_iter().flatten() {
+            let (Some(name), Some(id)) = (login["name"].as_str(), login["id"].as_str()) else {
+                continue;
+            };
+            let close_reason = of_all.or_else(|| self.close_reason(name, login));
+            if close_reason.is_none() {
+                unpoisoned(self.names.lock()).insert(name.to_owned());
+            }
+            let verdict: &mut Option<_> = verdicts.entry(id.to_owned()).or_default();
+            *verdict = verdict.or(close_reason);
+        }
+        verdicts
+    }
+
+    fn keytab_close_reason(&self, before: &Value) -> Option<&'static str> {
+        match &self.authority {
+            CredentialSource::Nobody => Some("SASL authentication is now disabled"),
+            CredentialSource::Passwords(_) => {
+                (!before.is_null()).then_some("Kerberos authentication is now disabled")
+            }
+            CredentialSource::Keytab { .. } if before.is_null() => {
+                Some("SASL authentication now requires Kerberos")
+            }
+            CredentialSource::Keytab { principal, .. } if before["principal"] != **principal => {
+                Some("the server's Kerberos principal has changed")
+            }
+            CredentialSource::Keytab { keys, .. } => {
+                // A rotation appends keys, and tickets for the earlier ones stay valid.
+                let length = before["bytes"].as_u64().and_then(|bytes| bytes.try_into().ok());
+                let beginning = length.and_then(|length| keys.get(..length));
+                let has_keys = beginning.is_some_and(|beginning| before["hash"] == hash(beginning));
+                (!has_keys).then_some("the server's keytab has been replaced")
+            }
+        }
+    }
+
+    fn close_reason(&self, name: &str, login: &Value) -> Option<&'static str> {
+        match (login["password"].as_str(), self.hash(name)) {
+            (Some(_), None) => return Some("its SASL user has been removed"),
+            (Some(before), Some(now)) if before != now => {
+                return Some("the password of its SASL user has changed");
+            }
+            _ => {}
+        }
+        match self.rights_of(name) {
+            Some((id, is_super)) if login["id"] == *id => {
+                (login["is_super"] != is_super).then_some("superUser has changed for this user")
+            }
+            _ => Some("the principal mapping rules no longer give it the same SASL id"),
+        }
+    }
+
+    /// Returns the id of a name, and whether it is a superuser.
+    fn rights_of(&self, name: &str) -> Option<(Box<str>, bool)> {
+        let mut identities = self.scheme.identities(name).ok()?.into_iter();
+        Some((identities.next()?.id, identities.next().is_some()))
+    }
+
+    /// Returns the hash of a user's password.
+    fn hash(&self, name: &str) -> Option<String> {
+        let CredentialSource::Passwords(users) = &self.authority else { return None };
+        users.password(name).map(|password| hash(password.as_bytes()))
+    }
+}
+
+fn hash(bytes: &[u8]) -> String {
+    STANDARD.encode(Sha256::digest(bytes))
+}
+
+struct Watched<A> {
+    acceptor: A,
+    book: Arc<SaslRegistry>,
+}
+
+impl<A: Acceptor> Acceptor for Watched<A> {
+    fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
+        let verdict = self.acceptor.step(token)?;
+        if let Verdict::Done(client) = &verdict {
+            unpoisoned(self.book.names.lock()).insert(client.name.clone());
+        }
+        Ok(verdict)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
+
+    fn book(
+        authority: CredentialSource,
+        removes_host: bool,
+        super_users: &[&str],
+    ) -> Arc<SaslRegistry> {
+        let mut rules = PrincipalRules::parse("DEFAULT", "A", Unmapped::WholeName).expect("valid");
+        rules.removes_host = removes_host;
+        let super_users = super_users.iter().map(|&id| id.to_owned()).collect();
+        SaslRegistry::new(authority, Arc::new(SaslScheme { rules, super_users, anybody: None }))
+    }
+
+    fn passwords(users: &str) -> CredentialSource {
+        let text = format!(
+            "Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {users}; }};"
+        );
+        let file = JaasFile::read(text.as_bytes(), &|_| None).expect("valid");
+        let open = |login: &Login, _| match login {
+            Login::Digest(users) => Ok(CredentialSource::Passwords(Arc::new(users.clone()))),
+            Login::Kerberos(_) => Err("no users"),
+        };
+        file.logins("Server").expect("the section").open(open).expect("users")
+    }
+
+    fn keytab(principal: &str, keys: &str) -> CredentialSource {
+        CredentialSource::Keytab { principal: principal.to_owned(), keys: keys.into() }
+    }
+
+    /// Returns the objection of the second book to a login in the first.
+    fn close_reason(before: &SaslRegistry, name: &str, after: &SaslRegistry) -> &'static str {
+        before.names.lock().expect("no panic").insert(name.to_owned());
+        let (id, _) = before.rights_of(name).expect("an id");
+        let ids = BTreeSet::from([&*id]);
+        let verdict = after.judge(&before.describe(&ids))[&*id];
+        let is_entered = after.describe(&ids)["logins"] != json!([]);
+        assert_eq!(is_entered, verdict.is_none(), "the next reload has to know it");
+        verdict.unwrap_or("none")
+    }
+
+    #[test]
+    fn a_user_stays_while_password_and_rights_do() {
+        let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
+        for (authority, super_users, expected) in [
+            (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
+            (passwords(r#"user_a="9" user_b="2""#), &[], "password of its SASL user"),
+            (passwords(r#"user_b="2""#), &[], "removed"),
+            (passwords(r#"user_a="1""#), &["a"], "superUser"),
+            (keytab("zk/h", "keys"), &[], "requires Kerberos"),
+            (CredentialSource::Nobody, &[], "SASL authentication is now disabled"),
+        ] {
+            let found = close_reason(&before, "a", &book(authority, false, super_users));
+            assert!(found.contains(expected), "{found:?} instead of {expected:?}");
+        }
+    }
+
+    #[test]
+    fn a_principal_stays_while_keys_and_its_id_do() {
+        for (name, authority, removes_host, expected) in [
+            ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
+            ("app@A", keytab("zk/h", "keys"), true, "none"),
+            ("app/h@A", keytab("zk/h", "keys"), true, "same SASL id"),
+            ("app@A", keytab("zk/h", "other keys"), false, "replaced"),
+            ("app@A", keytab("zk/h", "key"), false, "replaced"),
+            ("app@A", keytab("zk/g", "keys"), false, "Kerberos principal has changed"),
+            ("app@A", passwords(r#"user_app="1""#), false, "Kerberos authentication is now"),
+        ] {
+            let before = book(keytab("zk/h", "keys"), false, &[]);
+            let found = close_reason(&before, name, &book(authority, removes_host, &[]));
+            assert!(found.contains(expected), "{name}: {found:?} instead of {expected:?}");
+        }
+    }
+}
