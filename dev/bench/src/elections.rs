@@ -37,6 +37,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// A Java server without a leader may accept a connect request and never answer it.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_EVERY: Duration = Duration::from_millis(1);
 /// Shortest and longest pause of a member, and the longest time between two.
 const PAUSE_MS: (u64, u64) = (50, 500);
@@ -432,7 +433,9 @@ impl<'a> Client<'a> {
         let address = self.load.addresses[self.turn % self.load.addresses.len()];
         let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        // Before the event there is a leader. Retrying would only swamp a cold JVM with sessions.
+        let has_leader = self.load.phase() < Phase::Event as usize;
+        stream.set_read_timeout(Some(if has_leader { FIRST_TIMEOUT } else { CONNECT_TIMEOUT }))?;
         let mut hello = Vec::new();
         let mut writer = FrameWriter::bare(&mut hello);
         writer
