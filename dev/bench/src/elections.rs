@@ -206,7 +206,9 @@ fn tree(settings: &Settings) -> io::Result<PathBuf> {
 
 fn start(kind: &Kind, settings: &Settings, seed: Option<&Path>) -> io::Result<Ensemble> {
     let kind = kind.with_heap(if settings.znodes > 1_000_000 { "6g" } else { "1g" });
-    let ensemble = Ensemble::start(&kind, &settings.directory, seed, "")?;
+    // Only a large tree needs the long default, which prolongs a failed sync with a new leader.
+    let lines = if seed.is_none() { "initLimit=10\n" } else { "" };
+    let ensemble = Ensemble::start(&kind, &settings.directory, seed, lines)?;
     let mut session = BlockingSession::open(ensemble.address(0))?;
     for path in std::iter::once("/elections".to_owned()).chain((0..SESSIONS).map(path_of)) {
         match session.call(frame::create(&path, b""))? {
