@@ -37,6 +37,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// A Java server without a leader may accept a connect request and never answer it.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_EVERY: Duration = Duration::from_millis(1);
 /// Shortest and longest pause of a member, and the longest time between two.
 const PAUSE_MS: (u64, u64) = (50, 500);
@@ -205,7 +206,9 @@ fn tree(settings: &Settings) -> io::Result<PathBuf> {
 
 fn start(kind: &Kind, settings: &Settings, seed: Option<&Path>) -> io::Result<Ensemble> {
     let kind = kind.with_heap(if settings.znodes > 1_000_000 { "6g" } else { "1g" });
-    let ensemble = Ensemble::start(&kind, &settings.directory, seed, "")?;
+    // Only a large tree needs the long default, which prolongs a failed sync with a new leader.
+    let lines = if seed.is_none() { "initLimit=10\n" } else { "" };
+    let ensemble = Ensemble::start(&kind, &settings.directory, seed, lines)?;
     let mut session = BlockingSession::open(ensemble.address(0))?;
     for path in std::iter::once("/elections".to_owned()).chain((0..SESSIONS).map(path_of)) {
         match session.call(frame::create(&path, b""))? {
@@ -432,7 +435,9 @@ impl<'a> Client<'a> {
         let address = self.load.addresses[self.turn % self.load.addresses.len()];
         let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        // Before the event there is a leader. Retrying would only swamp a cold JVM with sessions.
+        let has_leader = self.load.phase() < Phase::Event as usize;
+        stream.set_read_timeout(Some(if has_leader { FIRST_TIMEOUT } else { CONNECT_TIMEOUT }))?;
         let mut hello = Vec::new();
         let mut writer = FrameWriter::bare(&mut hello);
         writer
