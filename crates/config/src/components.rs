@@ -222,7 +222,8 @@ impl ServerConfig {
             epoch_timeout_ms: options.max_time_to_wait_for_epoch_ms.map(u64::from),
             last_counter: u32::MAX - options.unused_counters,
             reconfig_enabled: self.reconfig_enabled,
-            founder: ensemble.listed.as_ref().and_then(|listed| listed.voters().next()),
+            listed_voters: ensemble.listed.as_ref().map(|listed| listed.voters().collect()),
+            has_size_signal: options.size_file.is_some(),
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,
             keeper_features: match self.clients.clickhouse_enabled {

@@ -198,7 +198,9 @@ impl EnsembleConfig {
             self.own_addresses().iter().any(|own| own.election_port == address.election_port)
         };
         let reach = |config: &Config| {
-            let mut reached = self.copy.with_known_hosts(config);
+            // The record forgets the host of a server that has left.
+            let listed: Vec<&Config> = self.listed.iter().collect();
+            let mut reached = self.copy.with_known_hosts(config).with_hosts_from(&listed);
             reached.members.values_mut().for_each(|member| {
                 member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)))
             });

@@ -14,6 +14,7 @@ mod unreachable;
 
 use crate::config::{AddressMatch, Config};
 use crate::established::Established;
+use crate::membership::Founding;
 use crate::notification::{Notification, Suspicion, WireError, encode_notification};
 use crate::quorum::{Quorum, Sid};
 use crate::shared::VoterSummary;
@@ -137,8 +138,8 @@ pub struct Election {
     /// The next leader, if the last one has named it. ZooKeeper servers hold no election then, so
     /// this alone decides.
     designated: Option<Sid>,
-    /// The server whose vote a new ensemble needs (`founder-takes-part`).
-    pub(crate) founder: Option<Sid>,
+    /// The votes that a new ensemble needs (`founder-takes-part`).
+    pub(crate) founding: Option<Founding>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
     proposal: Vote,
@@ -201,7 +202,7 @@ impl Election {
             round: 0,
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
-            founder: None,
+            founding: None,
             auto_reconfig: false,
             proposal: nobody,
             is_first_proposal: true,

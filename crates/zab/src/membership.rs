@@ -4,18 +4,21 @@
 //! An orchestrator resizes an ensemble by starting and stopping servers with different `server.N`
 //! lists, whose majorities need not overlap. So a list only says who is wanted. The voters change
 //! by ordinary reconfigurations, and safety does not depend on when those are requested. It depends
-//! on two rules: [`recorded_membership`] and [`crate::PeerOptions::founder`].
+//! on two rules: [`recorded_membership`] and that of `founding.rs`.
 //!
 //! A stopping server is not told whether it will return. If the orchestrator signals the wanted
 //! size, exactly the surplus servers leave. Otherwise every server after the third assumes that the
 //! ensemble shrinks, and joins again if it is restarted.
 
+mod founding;
+mod split_brain;
 mod status;
 #[cfg(test)]
 mod tests;
 mod view;
 mod wait;
 
+pub(crate) use founding::Founding;
 pub use status::{Answer, Answers, Status};
 pub use view::View;
 pub use wait::Wait;
@@ -23,6 +26,7 @@ pub use wait::Wait;
 use crate::config::Config;
 use crate::config_copy::ConfigCopy;
 use crate::quorum::Sid;
+use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
 
 /// Without a size signal, so many servers remain voters while they are stopped. With fewer, one
@@ -105,6 +109,7 @@ pub struct Membership {
     transfer_epoch: Option<i64>,
     /// The outcome of the last poll, if it prevented progress.
     blocked: Option<Wait>,
+    split_brain: SplitBrainCheck,
 }
 
 impl Membership {
@@ -119,6 +124,7 @@ impl Membership {
             was_removed: false,
             transfer_epoch: None,
             blocked: None,
+            split_brain: SplitBrainCheck::default(),
         }
     }
 
@@ -143,12 +149,13 @@ impl Membership {
     }
 
     /// Returns this server's answer to a poll.
-    pub fn status(&self, view: &View, reaches_sender: bool) -> Status {
+    pub fn status(&self, view: &View, sender: Sid, reaches_sender: bool) -> Status {
         Status {
             leader: view.leader,
             is_stopping: self.stopping_since_ms.is_some(),
             is_leaving: self.is_leaving(&view.config),
             reaches_sender,
+            omits_sender: !self.listed.members.contains_key(&sender),
             followers: view.followers.clone(),
         }
     }
@@ -157,7 +164,11 @@ impl Membership {
     pub fn wait(&self, view: &View) -> Option<Wait> {
         if view.leader.is_some() {
             let surplus = self.wanted_size.filter(|_| self.is_surplus(&view.config, self.me));
-            return self.blocked.clone().or(surplus.map(Wait::Surplus));
+            return self
+                .split_brain
+                .found()
+                .or(self.blocked.clone())
+                .or(surplus.map(Wait::Surplus));
         }
         let voters = || view.config.voters().chain(view.proposed.iter().flat_map(Config::voters));
         let is_unlisted = |sid: Sid| !self.listed.members.contains_key(&sid);
@@ -167,7 +178,7 @@ impl Membership {
                 version: view.config.version,
             });
         }
-        view.founder.filter(|founder| *founder != self.me).map(Wait::Founder)
+        view.founder.map(Wait::Founder)
     }
 
     /// Decides what to do next. `answers` are those to the [`Action::Poll`] of the previous step.
@@ -180,7 +191,7 @@ impl Membership {
         }
         // A leader without the option gives the configuration no version, and changes nothing.
         let change = (view.config.version != 0).then(|| self.change(view, answers)).flatten();
-        change.unwrap_or_else(|| self.verify(view, answers))
+        change.unwrap_or_else(|| self.verify(now_ms, view, answers))
     }
 
     /// Returns the next step towards the wanted members, if one is possible.
@@ -228,11 +239,13 @@ impl Membership {
 
     /// Checks that the serving peers can connect to this server (`ready-means-reachable`). A new
     /// pod can follow a leader while DNS still returns its old address, but cannot take over.
-    fn verify(&mut self, view: &View, answers: Option<&Answers>) -> Action {
+    fn verify(&mut self, now_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
         let passed = match self.phase {
             Phase::Joining => 0,
             Phase::Verifying(passed) => passed,
-            Phase::Ready => return Action::Idle,
+            Phase::Ready => {
+                return self.split_brain.step(now_ms, self.me, &self.listed, view, answers);
+            }
         };
         self.phase = Phase::Verifying(passed);
         let Some(answers) = answers else { return self.poll(view) };
@@ -258,6 +271,9 @@ impl Membership {
 
     fn step_stopping(&mut self, waited_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
         let config = &view.config;
+        // The shrink may have been cancelled since.
+        self.was_removed &= answers
+            .is_none_or(|all| config.voters().any(|sid| all.says(sid, |it| it.omits_sender)));
         let is_leaving = self.is_leaving(config);
         let is_involved = is_leaving || config.voters().any(|sid| self.may_leave(config, sid));
         let has_left = !config.members.contains_key(&self.me) && view.is_stable();
@@ -288,9 +304,12 @@ impl Membership {
         let next = without(config, |sid| leaves(sid) || is_gone(sid));
         // `leave-keeps-tolerance`: while a remaining voter is down, the quorum may need this
         // server when it returns, and it could not join again without a quorum.
+        // But if this is a shrink, and the remaining voters are too few to remove the others
+        // later, staying would cause a permanent outage.
+        let is_last_chance = !config.quorum().is_reached(|sid| !leaves(sid));
         let is_serving = |sid| answers.is_serving(sid);
         let is_safe = next.quorum().is_reached(is_serving)
-            && (self.wanted_size.is_some() || next.voters().all(is_serving));
+            && (self.wanted_size.is_some() || is_last_chance || next.voters().all(is_serving));
         if !is_safe {
             // If others stop too, this may be a shrink in which a remaining voter is restarting.
             let others_stop = config.voters().any(|sid| answers.says(sid, |it| it.is_stopping));

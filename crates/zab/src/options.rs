@@ -67,10 +67,11 @@ pub struct PeerOptions {
     pub last_counter: u32,
     /// `reconfigEnabled`.
     pub reconfig_enabled: bool,
-    /// With `oxkeeper.autoReconfig`, the first listed voter. New servers found an ensemble only
-    /// together with it (`founder-takes-part`). It is in the list of every size, so it knows
-    /// whether the ensemble already exists.
-    pub founder: Option<Sid>,
+    /// With `oxkeeper.autoReconfig`, the listed voters by ascending id. New servers found an
+    /// ensemble only together with the first of them (`founder-takes-part`).
+    pub listed_voters: Option<Vec<Sid>>,
+    /// Whether `oxkeeper.ensembleSizeFile` is set.
+    pub has_size_signal: bool,
     /// `standaloneEnabled`: a reconfiguration must leave two voters at least.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
@@ -112,7 +113,8 @@ impl PeerOptions {
             epoch_timeout_ms: None,
             last_counter: u32::MAX,
             reconfig_enabled: false,
-            founder: None,
+            listed_voters: None,
+            has_size_signal: false,
             standalone_enabled: true,
             multi_address_enabled: false,
             keeper_features: Features::NONE,

@@ -128,7 +128,7 @@ impl Peer {
             shared.outputs.clear();
         }
         let mut election = Election::new(me, shared.is_observer(), times, &shared.config);
-        election.auto_reconfig = shared.options.founder.is_some();
+        election.auto_reconfig = shared.options.listed_voters.is_some();
         election.set_config(&shared.config, Some(shared.last_seen()));
         let mut peer = Self {
             shared,
@@ -463,6 +463,7 @@ impl Peer {
             }
             Input::Tick => {
                 if let (State::Looking, Some(election)) = (&self.state, &mut self.election) {
+                    election.founding = self.shared.founding();
                     election.tick(now_ms);
                 }
             }
@@ -506,7 +507,7 @@ impl Peer {
             epoch: self.shared.current,
             has_gap,
         };
-        election.founder = self.shared.required_founder();
+        election.founding = self.shared.founding();
         let successor = self.shared.successor;
         election.designate(self.shared.designated.take().or(successor));
         match successor == Some(self.shared.me()) {

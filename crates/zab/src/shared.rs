@@ -5,6 +5,7 @@ use crate::history::{End, History};
 use crate::lease::state::Leases;
 use crate::lease::timeout::PauseTracker;
 use crate::lineage::compare_histories;
+use crate::membership::Founding;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind};
@@ -334,18 +335,30 @@ impl Shared {
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
-            && self.required_founder().is_none_or(&in_favour)
+            && self.founding().is_none_or(|rule| rule.allows(&in_favour))
     }
 
-    /// Returns the server that every quorum of this one must include (`founder-takes-part`).
-    pub fn required_founder(&self) -> Option<Sid> {
+    /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
+    pub fn founding(&self) -> Option<Founding> {
         // A server counts as a member from its first epoch on, even if that epoch's leader was
         // never established. The version or a transaction proves that one was.
         let is_founded = || {
             self.was_member()
                 && (self.config.version != 0 || self.history.last_logged() != Zxid::ZERO)
         };
-        self.options.founder.filter(|_| !self.is_allowed_by_operator && !is_founded())
+        let listed = self
+            .options
+            .listed_voters
+            .as_ref()
+            .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
+        // An orchestrator that signals the size starts all servers, so waiting for them costs
+        // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
+        let is_stopped =
+            |sid: &Sid| !self.options.has_size_signal && self.leases.lock().has_refused(*sid);
+        Some(Founding {
+            listed: listed.clone(),
+            stopped: listed.iter().copied().filter(is_stopped).collect(),
+        })
     }
 
     /// Records a proposed configuration. From now on its quorums are needed, too.

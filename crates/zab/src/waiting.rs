@@ -12,11 +12,11 @@ pub enum JoinStep {
     Flushing,
     /// No leader is elected.
     Electing,
-    /// A learner connects to this server.
+    /// A learner connects to the given server.
     Connecting(Sid),
     /// A learner waits until this leader has a quorum, or begins to send its history.
     AwaitingLeader(Sid),
-    /// A learner receives the history of this server.
+    /// A learner receives the history of the given server.
     Receiving(Sid),
     /// A leader waits until a quorum has connected and promised its epoch.
     AwaitingFollowers,
@@ -51,7 +51,7 @@ pub enum Obstacle {
         /// The epoch that was promised here.
         promised: i64,
     },
-    /// This server was elected, and its quorum port does not answer.
+    /// The given server was elected, and its quorum port does not answer.
     Unreachable(Sid),
     /// This leader has closed several links in a row without an answer.
     TurnedAway(Sid),

@@ -19,6 +19,8 @@ const SNAPSHOTS: &str = "/data/version-2";
 
 /// The configuration files of a member.
 pub struct ConfigFiles {
+    /// The servers in zoo.cfg or its dynamic file at the start.
+    pub listed: Config,
     disk: DiskRef,
     dynamic: DynamicConfigFiles,
     copy: ConfigCopy,
@@ -72,12 +74,17 @@ impl ConfigFiles {
             true => copy.and_then(|copy| recorded_membership(me, &config, copy, None)),
             false => copy,
         };
-        let known = ConfigCopy::begin(me, config, last_seen, copy);
+        let known = ConfigCopy::begin(me, config.clone(), last_seen, copy);
         let (dynamic, at_once) =
             DynamicConfigFiles::new(me, &known.in_force, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
-        let mut files =
-            Self { disk: disk.clone(), dynamic, copy: known.copy.clone(), is_read_only };
+        let mut files = Self {
+            listed: config,
+            disk: disk.clone(),
+            dynamic,
+            copy: known.copy.clone(),
+            is_read_only,
+        };
         // An old file that remains does no harm.
         let _ = at_once.map(|step| files.carry_out(step));
         if known.is_from_copy && known.copy.was_active(&known.in_force) {

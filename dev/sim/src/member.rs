@@ -87,7 +87,6 @@ impl MemberOptions {
             last_counter: self.last_counter,
             force_snapshot_sync: self.force_snapshot_sync,
             reconfig_enabled: self.reconfig_enabled,
-            founder: self.auto_reconfig.then_some(Sid(1)),
             standalone_enabled: !self.auto_reconfig,
             observer_masters: self.observer_masters,
             ..PeerOptions::new(sid)
@@ -243,6 +242,7 @@ impl Member {
             is_observer: config.observers().any(|observer| observer == sid),
             seed,
             last_seen: last_seen.clone().map(Box::new),
+            listed_voters: options.auto_reconfig.then(|| files.listed.voters().collect()),
             ..options.of_peer(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);

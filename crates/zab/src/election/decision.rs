@@ -110,11 +110,11 @@ impl Election {
     /// configuration if there is one.
     pub(super) fn is_shared(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
-        // A new leader would wait for the founder anyway, but would not notice an existing ensemble
+        // A new leader would wait for these votes anyway, but would not notice an existing ensemble
         // meanwhile.
         let is_founding = vote.peer_epoch <= self.candidate.epoch;
         self.is_led(votes, vote)
-            && self.founder.is_none_or(|founder| !is_founding || agrees(founder))
+            && self.founding.as_ref().is_none_or(|rule| !is_founding || rule.allows(agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
 

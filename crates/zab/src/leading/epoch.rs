@@ -62,7 +62,7 @@ impl Leading {
     /// Returns whether the learner is a voter that could join but for its higher accepted epoch.
     fn is_worth_an_election(&self, shared: &Shared, learner: &Learner) -> bool {
         // With `oxkeeper.autoReconfig` a follower becomes a voter only after it has joined.
-        let will_vote = shared.options.founder.is_some() && !learner.is_observer;
+        let will_vote = shared.options.listed_voters.is_some() && !learner.is_observer;
         if !(shared.quorum.is_voter(learner.sid) || will_vote)
             || learner.accepted <= self.epoch
             || learner.accepted >= MAX_EPOCH / 2

@@ -458,6 +458,11 @@ impl State {
         }
     }
 
+    /// Returns whether a voter has refused a connection since this server started.
+    pub fn has_refused(&self, sid: Sid) -> bool {
+        self.refused_ms.contains_key(&sid)
+    }
+
     /// Returns whether every quorum has a voter that refuses connections.
     pub fn is_quorum_refused(&self, now_ms: u64) -> bool {
         let may_answer = |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSED_MS);

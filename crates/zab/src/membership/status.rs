@@ -15,28 +15,44 @@ pub struct Status {
     pub(super) is_leaving: bool,
     /// It has just connected to the election port of the server that asked.
     pub(super) reaches_sender: bool,
+    /// Its `server.N` lines lack the server that asked.
+    pub(super) omits_sender: bool,
     /// On a leader, the followers that are in sync.
     pub(super) followers: Vec<Sid>,
 }
 
 impl Status {
-    /// Returns four flags of one byte each, then the leader and the followers as big-endian ids.
+    /// Returns five flags of one byte each, then the leader and the followers as big-endian ids.
     pub fn encode(&self) -> Vec<u8> {
-        let flags = [self.leader.is_some(), self.is_stopping, self.is_leaving, self.reaches_sender];
+        let flags = [
+            self.leader.is_some(),
+            self.is_stopping,
+            self.is_leaving,
+            self.reaches_sender,
+            self.omits_sender,
+        ];
         let ids = self.leader.iter().chain(&self.followers).flat_map(|sid| sid.0.to_be_bytes());
         flags.into_iter().map(u8::from).chain(ids).collect()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (flags, ids) = bytes.split_first_chunk::<4>()?;
+        let (flags, ids) = bytes.split_first_chunk::<5>()?;
         let (ids, rest) = ids.as_chunks();
         if flags.iter().any(|flag| *flag > 1) || !rest.is_empty() {
             return None;
         }
-        let [has_leader, is_stopping, is_leaving, reaches_sender] = flags.map(|flag| flag == 1);
+        let [has_leader, is_stopping, is_leaving, reaches_sender, omits_sender] =
+            flags.map(|flag| flag == 1);
         let mut ids = ids.iter().map(|id| Sid(i64::from_be_bytes(*id)));
         let leader = if has_leader { Some(ids.next()?) } else { None };
-        Some(Self { leader, is_stopping, is_leaving, reaches_sender, followers: ids.collect() })
+        Some(Self {
+            leader,
+            is_stopping,
+            is_leaving,
+            reaches_sender,
+            omits_sender,
+            followers: ids.collect(),
+        })
     }
 }
 

@@ -27,7 +27,7 @@ fn view(voters: &str) -> View {
 
 /// One letter for each server from 1 on: `u`p, `d`own, `p`aused, on an `o`ld version, `s`topping,
 /// `l`eaving, `b`locked from reaching the sender, `f`ollowing without an election connection, or
-/// under `a`nother leader. `.` is the sender.
+/// under `a`nother leader. The list of `x` lacks the sender, which is `.`.
 fn answers(states: &str) -> Answers {
     let all = || (1..).map(Sid).zip(states.chars());
     let status = |state| Status {
@@ -35,6 +35,7 @@ fn answers(states: &str) -> Answers {
         is_stopping: "sl".contains(state),
         is_leaving: state == 'l',
         reaches_sender: state != 'b',
+        omits_sender: state == 'x',
         followers: all().filter(|(_, state)| *state != 'd').map(|(sid, _)| sid).collect(),
     };
     let answer = |(sid, state)| match state {
@@ -119,7 +120,8 @@ fn a_server_that_a_shorter_list_has_removed_leaves_when_it_stops() {
     let mut server = Membership { phase: Phase::Ready, ..server("123", None, "u.") };
     assert_eq!(step(&mut server, &view("1"), "u."), to("12"));
     server.stop(0);
-    assert_eq!(step(&mut server, &view("123"), "u.l"), to("1"));
+    assert_eq!(step(&mut server, &view("123"), "x.l"), to("1"));
+    assert_eq!(step(&mut server, &view("123"), "u.u"), Action::Exit, "the shrink was cancelled");
 }
 
 #[test]
@@ -178,4 +180,37 @@ fn a_server_without_its_recorded_voters_names_the_override() {
     let (problem, remedy) = wait.unwrap().describe();
     assert!(problem.contains("servers 1, 2, 3"), "{problem}");
     assert!(remedy.ends_with("oxkeeper.discardMembership=7"), "{remedy}");
+}
+
+#[test]
+fn no_ensemble_is_founded_beside_a_possible_smaller_one() {
+    for (listed, present, stopped, is_allowed) in [
+        ("123", "13", "", true),
+        ("123", "23", "1", false),
+        ("12345", "135", "", true),
+        ("12345", "145", "", false),
+        ("12345", "145", "2", true),
+        ("1234567", "1267", "", false),
+        ("1234567", "1357", "", true),
+    ] {
+        let founding = Founding { listed: ids(listed).collect(), stopped: ids(stopped).collect() };
+        let takes_part = |sid| ids(present).any(|other| other == sid);
+        assert_eq!(founding.allows(takes_part), is_allowed, "{present} of {listed}");
+    }
+}
+
+#[test]
+fn surplus_servers_leave_if_the_rest_could_never_form_a_quorum() {
+    let mut server = server("123456", None, "uudll.");
+    server.stop(0);
+    assert_eq!(step(&mut server, &view("123456"), "uudll."), to("123"));
+}
+
+#[test]
+fn a_ready_leader_reports_another_leader_until_that_is_gone() {
+    let mut server = Membership { phase: Phase::Ready, ..server("123", None, ".") };
+    step(&mut server, &view("1"), ".aa");
+    assert_eq!(server.wait(&view("1")), Some(Wait::OtherLeader { server: Sid(2), leader: Sid(9) }));
+    step(&mut server, &view("1"), ".dd");
+    assert_eq!((server.wait(&view("1")), server.is_ready()), (None, true));
 }

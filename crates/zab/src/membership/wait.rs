@@ -41,14 +41,14 @@ impl Wait {
         match self {
             Self::Founder(first) => (
                 format!(
-                    "this server is new and waits for a leader; it founds an ensemble only \
-                     together with server {first}, which may hold existing data"
+                    "this server is new and waits for a leader. It founds an ensemble only \
+                     together with server {first}, and not while the missing servers could be an \
+                     existing ensemble"
                 ),
-                format!(
-                    "start server {first} and a majority, and check the network between them. To \
-                     found an ensemble without server {first} and its data, restart the others \
-                     with db.autocreate=true, and remove that option afterwards"
-                ),
+                "start all listed servers, and check the network between them. To found an \
+                     ensemble without the missing servers and their data, restart the others with \
+                     db.autocreate=true, and remove that option afterwards"
+                    .to_owned(),
             ),
             Self::RecordedVoters { voters, version } => (
                 format!(

@@ -210,9 +210,9 @@ impl Peer {
         }
     }
 
-    /// See [`crate::PeerOptions::founder`]; `None` once this server has been part of an ensemble.
+    /// The first listed voter, until this server has been part of an ensemble.
     pub(crate) fn required_founder(&self) -> Option<Sid> {
-        self.shared.required_founder()
+        self.shared.founding()?.listed.first().copied()
     }
 
     /// The id of this server.

@@ -279,7 +279,7 @@ impl Scaling {
     fn ask(&self, from: usize, sid: Sid) -> Option<(Sid, Answer)> {
         let to = sid.0 as usize - 1;
         let view = View::of(self.cluster.hosts[to].member.as_ref()?.peer());
-        let status = self.pods[to].as_ref()?.membership.as_ref()?.status(&view, true);
+        let status = self.pods[to].as_ref()?.membership.as_ref()?.status(&view, sid_of(from), true);
         let is_connected = !self.cluster.is_cut(from, to) && !self.cluster.is_cut(to, from);
         is_connected.then(|| (sid, Answer::decode(&status.encode())))
     }

@@ -44,7 +44,8 @@ pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), F
             let reaches_sender = request.question.ends_with(PROBE_SUFFIX)
                 && can_connect(context.peers.election_addresses(request.from));
             let view = context.view();
-            let status = unpoisoned(context.state.lock()).status(&view, reaches_sender);
+            let status =
+                unpoisoned(context.state.lock()).status(&view, request.from, reaches_sender);
             context.peers.answer(request, status.encode());
         }
     };

@@ -1,0 +1,26 @@
+//! Decides which new servers may found an ensemble (`founder-takes-part`).
+//!
+//! Empty servers cannot tell a first start from a scale-up. An existing ensemble would consist of
+//! the first few listed servers, so the absent servers must not be a majority of any prefix of the
+//! list. That always requires the first server. From five servers on it requires more, because the
+//! first server may have lost its volume.
+
+use crate::quorum::Sid;
+
+/// The rule for a server that has never been part of an ensemble.
+#[derive(Clone, Debug)]
+pub(crate) struct Founding {
+    /// The listed voters, by ascending id.
+    pub listed: Vec<Sid>,
+    /// Servers that are known not to run, and so cannot have a second leader.
+    pub stopped: Vec<Sid>,
+}
+
+impl Founding {
+    pub fn allows(&self, takes_part: impl Fn(Sid) -> bool) -> bool {
+        let is_unknown = |sid: &&Sid| !takes_part(**sid) && !self.stopped.contains(sid);
+        let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
+        self.listed.first().is_none_or(|first| takes_part(*first))
+            && !(1..self.listed.len()).any(may_exist)
+    }
+}

@@ -1,0 +1,41 @@
+//! Lets a leader check whether listed servers that do not follow it serve under another leader.
+//! That can happen after an override, or after a majority of the volumes was lost.
+
+use super::{Action, Answers, View, Wait};
+use crate::config::Config;
+use crate::quorum::Sid;
+
+const INTERVAL_MS: u64 = 10_000;
+
+#[derive(Debug, Default)]
+pub(super) struct SplitBrainCheck {
+    next_ms: u64,
+    found: Option<Wait>,
+}
+
+impl SplitBrainCheck {
+    pub fn found(&self) -> Option<Wait> {
+        self.found.clone()
+    }
+
+    pub fn step(
+        &mut self,
+        now_ms: u64,
+        me: Sid,
+        listed: &Config,
+        view: &View,
+        answers: Option<&Answers>,
+    ) -> Action {
+        let is_absent = |sid: &Sid| *sid != me && !view.followers.contains(sid);
+        let servers: Vec<Sid> = listed.voters().filter(is_absent).collect();
+        if view.leader != Some(me) || servers.is_empty() {
+            self.found = None;
+        } else if let Some(answers) = answers {
+            (self.found, self.next_ms) = (answers.other_leader(view), now_ms + INTERVAL_MS);
+        } else if self.found.is_some() || now_ms >= self.next_ms {
+            // A finding is checked again at once, since it may be the tail of an election.
+            return Action::Poll { servers, probes: false };
+        }
+        Action::Idle
+    }
+}
