@@ -1,7 +1,7 @@
 //! `oxkeeper wait-voters`: waits until an ensemble has shrunk to the size in its
 //! `oxkeeper.ensembleSizeFile`. The Helm chart runs it before Kubernetes stops surplus pods.
 //!
-//! It reads only the metrics port, so it needs no credentials. It does not wait for an ensemble
+//! It reads only the metrics port, so it needs no credentials. It does not fail for an ensemble
 //! that is down, because the upgrade that it would block may be the repair.
 
 use crate::http::{self, Url};
@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 const DEFAULT_PORT: u16 = 7000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// An ensemble counts as down after so many polls. A single poll could hit an election, or come
-/// before the network policy admits this new pod.
-const MAX_EMPTY_POLLS: usize = 4;
+/// How long to wait while no server is seen serving. A network policy may hide a healthy ensemble,
+/// which shrinks by itself once the kubelet has delivered the size, within 90 s.
+const UNOBSERVED_WAIT: Duration = Duration::from_secs(120);
 
 /// What a serving server reports.
 struct Report {
@@ -54,15 +54,14 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     }
     let max: u32 = *matches.get_one("max").expect("required");
     let timeout = Duration::from_millis(*matches.get_one("timeout").expect("it has a default"));
-    let (started, mut polls) = (Instant::now(), 0);
+    let started = Instant::now();
     // Empty until a server has been seen serving. After that, an outage no longer ends the wait.
     let mut last_status = String::new();
     loop {
         let reports = poll(&servers);
-        polls += 1;
         if reports.is_empty() {
-            if last_status.is_empty() && polls == MAX_EMPTY_POLLS {
-                say!("Not waiting: no server is reachable and serving");
+            if last_status.is_empty() && started.elapsed() >= UNOBSERVED_WAIT.min(timeout) {
+                say!("Continuing without confirmation: no server is reachable and serving");
                 return Ok(0);
             }
         } else if reports.iter().all(|report| report.voters <= max) {

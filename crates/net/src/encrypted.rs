@@ -54,7 +54,7 @@ pub(crate) struct Encrypted {
     /// Encrypted bytes, of which the socket has taken the first ones.
     sealed: Vec<u8>,
     sent: usize,
-    /// Bytes of the caller behind those in `sealed`. They count as written when the socket has
+    /// The plaintext bytes that `sealed` encrypts. They count as written when the socket has
     /// taken all of these.
     promised: usize,
     has_ended: bool,
@@ -79,7 +79,7 @@ impl Encrypted {
         }
     }
 
-    /// Whether another read has something to tell that causes no event.
+    /// Whether another read would return something although no poll event announces it.
     pub fn has_more(&self) -> bool {
         self.has_ended || !self.ready.is_empty()
     }

@@ -342,7 +342,7 @@ impl Tree {
                         create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
                     self.create(&new, when, sink).map(Some)
                 }
-                // No server of ours writes such a transaction, and Java's end when they read it.
+                // Oxkeeper never writes such a transaction, and ZooKeeper exits on reading one.
                 None => Err(ErrorCode::BAD_ARGUMENTS),
             },
             Txn::CreateContainer(t) => {

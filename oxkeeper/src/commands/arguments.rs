@@ -513,8 +513,9 @@ pub(super) fn wait_voters(command: Command) -> Command {
         .arg(timeout().help("How long to wait, in ms or with a unit").default_value("4m"))
         .after_help(
             "Run it after lowering the number in oxkeeper.ensembleSizeFile, and before stopping \
-             the surplus servers. It exits with 0 without waiting if no server is serving, or if \
-             the servers have no size file. The exit code is 1 after the timeout.",
+             the surplus servers. The exit code is 1 if they still vote after the timeout. It is 0 \
+             at once if the servers have no size file, and after two minutes or the timeout if no \
+             serving server can be reached.",
         )
 }
 

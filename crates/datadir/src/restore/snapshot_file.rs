@@ -46,7 +46,10 @@ impl SnapshotFile {
             Some(stored) => (stored.digest != tree.digest()).then(|| {
                 format!("expected digest {:#x}, computed {:#x}", stored.digest, tree.digest())
             }),
-            None if zxid > declared => Some(format!("begun at zxid {declared}, ended at {zxid}")),
+            // The first configuration has the zxid of an epoch's start, which is no transaction.
+            None if zxid > declared && zxid.counter() != 0 => {
+                Some(format!("begun at zxid {declared}, ended at {zxid}"))
+            }
             None => {
                 notes.push("The snapshot has no digest; only its checksums were verified".into());
                 None

@@ -5,6 +5,9 @@
 {{- range $option, $text := $options }}{{ $_ := set $on $option (eq (lower $text) "true") }}{{ end }}
 {{- $needsCertificate := and (hasKey $options "secureClientPort") (eq (get $options "ssl.clientAuth" | default "need" | lower) "need") }}
 {{- $needsSasl := or ((.Values.auth).client).enabled (get $on "sessionRequireClientSASLAuth") (get $on "enforce.auth.enabled") }}
+{{- range .Values.extraEnvVars }}
+{{- if regexMatch "(?i)(^ZOO_ENABLE_AUTH|sessionRequireClientSASLAuth|enforce.auth.enabled)=(yes|true|1|<nil>)" (printf "%s=%v" .name .value) }}{{ $needsSasl = true }}{{ end }}
+{{- end }}
 {{- if and (or $needsSasl $needsCertificate) (not $backup.existingSecret) }}
 {{- fail "clients authenticate, so the backup must too: set backup.existingSecret to a Secret whose key backup-credentials is USER:PASSWORD" }}
 {{- end }}
