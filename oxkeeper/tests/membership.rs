@@ -129,3 +129,15 @@ fn the_overrides_that_health_names_work() {
     ensemble.start(1, 1, &format!("oxkeeper.discardMembership={version}"));
     ensemble.create(1, "/first/third");
 }
+
+#[test]
+fn a_new_ensemble_can_be_backed_up_before_its_first_write() {
+    let (mut ensemble, port) = (Ensemble::new(), free_port().unwrap());
+    let admin = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort";
+    ensemble.start(1, 1, &format!("{admin}={port}"));
+    ensemble.expect(1, "srvr", "Mode: leader");
+    let mut backup = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    backup.args(["backup", "--server", &format!("127.0.0.1:{port}"), "--to", "saved"]);
+    let output = backup.current_dir(&ensemble.directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}

@@ -33,7 +33,11 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
         socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
     }
     let socket = socket?;
-    let Some(security) = security else { return Ok(()) };
+    let Some(security) = security else {
+        // A TLS port would log an orderly close as a blocked plaintext connection.
+        Stream::from(mio::net::TcpStream::from_std(socket)).abort();
+        return Ok(());
+    };
     socket.set_nonblocking(true)?;
     let address = socket.peer_addr()?;
     let stream = Stream::from(mio::net::TcpStream::from_std(socket)).into();

@@ -204,8 +204,6 @@ impl Stages {
                     let mut plain = Vec::new();
                     match self.receive(detected_until)? {
                         Arrival::Bytes => {}
-                        // A readiness probe of a peer, or a health check.
-                        Arrival::End if !self.has_spoken => return Err(Arrival::End.reason()),
                         Arrival::Nothing | Arrival::End => {
                             session
                                 .end_detection(&mut plain)

@@ -22,6 +22,11 @@ impl SizeFile {
     /// being replaced.
     pub fn read(&mut self) -> Option<usize> {
         let text = File::open(&self.path).and_then(|file| io::read_to_string(file.take(MAX_BYTES)));
+        let is_missing = text.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        // Helm deletes and recreates the ConfigMap in each upgrade.
+        if is_missing && matches!(self.last, Some(Ok(_))) {
+            return None;
+        }
         let outcome = text.map_err(|error| error.to_string()).and_then(|text| parse(&text));
         if self.last.as_ref() != Some(&outcome) {
             let path = self.path.display();
