@@ -39,7 +39,7 @@ fn a_long_request_is_refused_by_its_header_with_its_limit() {
     let server = start(Options::usual());
     for (length, code, limit) in [
         (2 << 20, op::SET_DATA, "greater than jute.maxbuffer=1048575"),
-        (33 << 20, op::MULTI_READ, "greater than 33554432, the limit for a multi-read"),
+        (33 << 20, op::MULTI_READ, "greater than 33554432, the limit for a ClickHouse multi-read"),
     ] {
         let mut client = Client::clickhouse(server.address());
         client.announce(length, code);

@@ -66,7 +66,7 @@ Mistakes are handled as follows:
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 
-const WORDS_TITLE: &str = "Four-letter words";
+const WORDS_TITLE: &str = "Four-letter commands";
 const WORDS: &str = "\
 `4lw.commands.whitelist` lists the enabled four-letter commands. Send one to the client port:
 `echo srvr | nc localhost 2181`.

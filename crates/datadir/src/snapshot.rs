@@ -62,7 +62,10 @@ pub(crate) fn load_on(
 fn corrupt(path: &Path, reason: &str) -> Failure {
     Failure {
         exit_code: EXIT_UNEXPECTED_ERROR,
-        message: format!("{} is corrupt or not a snapshot: {reason}", path.display()),
+        message: format!(
+            "{} is corrupt or not a snapshot: {reason}. Use another snapshot",
+            path.display()
+        ),
     }
 }
 

@@ -141,7 +141,8 @@ impl Obstacle {
             Self::LeaderLacks { .. } => format!(
                 "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
                  data, stop all servers, move the version-2 directories of the others aside, keep \
-                 them, start this server, and then all others"
+                 them, start this server, wait until it has loaded its data, and then start the \
+                 others as described in docs/runbooks/cannot-join.md"
             ),
             Self::PromisedLater { .. } => {
                 format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")

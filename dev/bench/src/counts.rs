@@ -94,11 +94,11 @@ const WITHOUT_SPINNING: &str = "'--toggle-collect=*::lock_contended' \
                                 '--toggle-collect=*::write_contended' --collect-atstart=yes";
 
 /// Increase, in percent, from which a comparison fails.
-const MOST_PERCENT_MORE: f64 = 10.0;
+const MAX_PERCENT_MORE: f64 = 10.0;
 
 /// The option for ClickHouse, and by how many percent it may raise the counts of plain clients.
 const CLICKHOUSE: &str = "oxkeeper.clickhouse.enabled=true\n";
-const MOST_PERCENT_FOR_CLICKHOUSE: f64 = 2.0;
+const MAX_PERCENT_FOR_CLICKHOUSE: f64 = 2.0;
 
 /// Starts a server under valgrind, counts all loads, and compares the counts with the file after
 /// `--against`, or writes them into the one after `--write`. With `--clickhouse` it compares a
@@ -120,7 +120,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let count = |settings| count(&program, &directory, settings).map_err(|e| e.to_string());
     let counts = count("")?;
     if options.flag("clickhouse") {
-        return report(&count(CLICKHOUSE)?, &counts, MOST_PERCENT_FOR_CLICKHOUSE);
+        return report(&count(CLICKHOUSE)?, &counts, MAX_PERCENT_FOR_CLICKHOUSE);
     }
     if let Some(path) = options.text("write") {
         fs::write(path, text_of(&counts)).map_err(|error| format!("{path}: {error}"))?;
@@ -131,7 +131,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         }
         None => Vec::new(),
     };
-    report(&counts, &earlier, MOST_PERCENT_MORE)
+    report(&counts, &earlier, MAX_PERCENT_MORE)
 }
 
 /// Prints the counts, and fails if one has grown by more than so many percent.
@@ -307,7 +307,7 @@ mod tests {
             ("set".to_owned(), 5501.0),
             ("create".to_owned(), 9.0),
         ];
-        let (table, more) = compare_counts(&counts, &before, MOST_PERCENT_MORE);
+        let (table, more) = compare_counts(&counts, &before, MAX_PERCENT_MORE);
         assert_eq!(more, ["set 5000 (+10.0 %)"]);
         assert!(
             table

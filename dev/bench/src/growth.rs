@@ -36,7 +36,7 @@ const SNAP_COUNT: u64 = 20_000;
 /// while it is written.
 const KEPT_SNAPSHOTS: usize = 2;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-const LONGEST_SNAPSHOT: Duration = Duration::from_secs(3600);
+const MAX_SNAPSHOT: Duration = Duration::from_secs(3600);
 
 /// Creates whole tables, each with one multi, since its znodes need their parents.
 #[derive(Default)]
@@ -288,7 +288,7 @@ impl Growth {
             || files(&directory, "snapshot").map(|found| found.last().map(|(zxid, _)| *zxid));
         let (begun, before) = (Instant::now(), newest()?);
         while newest()? == before {
-            if begun.elapsed() > LONGEST_SNAPSHOT {
+            if begun.elapsed() > MAX_SNAPSHOT {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
                     "the server writes no snapshot",
@@ -305,7 +305,7 @@ impl Growth {
         let (kind, directory): (Kind, Scratch) = (server.kind.clone(), server.kill()?);
         let (busy, all) = server::machine_cpu();
         let mut server = Server::spawn(&kind, directory, &settings)?;
-        server.first_session(LONGEST_SNAPSHOT)?.must(frame::set_data(PROBE, b""))?;
+        server.first_session(MAX_SNAPSHOT)?.must(frame::set_data(PROBE, b""))?;
         let took = server.begun.elapsed();
         let (busy_after, all_after) = server::machine_cpu();
         let others = (busy_after - busy) as f64 - server.cpu().as_secs_f64() * 100.0;

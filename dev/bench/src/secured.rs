@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Expected throughput over TLS, as a part of that of the plain port.
-const LEAST_OF_PLAIN: (&str, f64) = ("get-16x16", 0.6);
+const MIN_OF_PLAIN: (&str, f64) = ("get-16x16", 0.6);
 const READERS: usize = 16;
 const READS_PER_SECOND: f64 = 5_000.0;
 /// Reads between two looks at whether all clients are back.
@@ -163,7 +163,7 @@ pub(crate) fn section(outcome: &Outcome) -> String {
         && let Some(Spread { median, min, max }) =
             Spread::of(&ratios(over_tls, plain, outcome.workload.main))
     {
-        let verdict = match LEAST_OF_PLAIN {
+        let verdict = match MIN_OF_PLAIN {
             (key, least) if key == outcome.workload.key && median >= least => {
                 format!("met, expected >= {least}: ")
             }

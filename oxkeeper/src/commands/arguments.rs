@@ -362,7 +362,7 @@ pub(super) fn restore(command: Command) -> Command {
             path_option(
                 "to",
                 "DIR",
-                "The target dataDir, instead of --config; must be empty without --move-aside",
+                "The target dataDir, instead of --config; existing data needs --move-aside",
             )
             .required_unless_present_any(["check", "config"]),
         )

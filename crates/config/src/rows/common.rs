@@ -158,7 +158,7 @@ options! {
         status: Supported(Set(|c, v| c.jute_max_buffer_bytes = v.u32())),
     }
 
-    /// The [four-letter words](#four-letter-words) that the server answers. `*` allows all except
+    /// The enabled [four-letter commands](#four-letter-commands). `*` allows all except
     /// `rqld` and `ydld`, which must be listed by name. `srvr` and `hlth` are always allowed.
     "4lw.commands.whitelist" as FOUR_LETTER_WHITELIST: Option<Vec<String>> => {
         place: FileOrProperty, kind: List,

@@ -96,10 +96,10 @@ fn often(
     duration: Duration,
     mut ask: impl FnMut(&mut Clients) -> io::Result<()>,
 ) -> io::Result<()> {
-    const MOST: usize = 200;
+    const MAX: usize = 200;
     let end = Instant::now() + duration;
     clients.deadline += duration;
-    for _ in 0..MOST {
+    for _ in 0..MAX {
         ask(clients)?;
         if Instant::now() > end {
             break;
