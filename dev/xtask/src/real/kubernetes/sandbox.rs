@@ -26,9 +26,12 @@ const IDS: u32 = 65_536;
 /// Waits until the ids are mapped; the next `exec` then gains the namespace's capabilities. The
 /// parent-death signals stop the cluster even if xtask is killed. The last shell stays as process
 /// 1 and reaps orphans.
+///
+/// The new session has no access to the caller's terminal. Linux also divides CPU time by session,
+/// and each pod has one: a control plane that shared the caller's with a build would starve.
 const ENTER: &str = r#"read mapped && exec setpriv --pdeathsig KILL \
     unshare --mount --net --pid --ipc --uts --cgroup --kill-child --mount-proc \
-    sh -c '"$@"; exit' init "$@""#;
+    setsid sh -c '"$@"; exit' init "$@""#;
 
 #[derive(Default)]
 pub struct Sandbox {
