@@ -74,7 +74,7 @@ pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
     publish(dist, &files, &format!("{VERSION}-debug"))
 }
 
-/// Builds the image with Debian's GSSAPI library, which only the dynamically linked binary can load.
+/// Builds the image with Debian's GSSAPI library, which only a dynamically linked binary can load.
 ///
 /// It works with a read-only root, because the server keeps tickets and the replay cache in memory.
 /// The user mounts `krb5.conf` and the keytab.
