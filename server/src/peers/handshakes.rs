@@ -272,7 +272,9 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                     .for_each(|stop| stop.set());
                 continue;
             }
-            let next = self.waiting.iter().position(has_spoken).unwrap_or(0);
+            // Peeking consumes a pending reset, by which a reachability probe is recognised.
+            let is_next = |connection| self.waiting.len() == 1 || has_spoken(connection);
+            let next = self.waiting.iter().position(is_next).unwrap_or(0);
             let Some(connection) = self.waiting.remove(next) else { return };
             self.begin(
                 None,
