@@ -74,7 +74,7 @@ fn real_znodes_of_keeper_are_named_whether_the_option_is_on_or_not() {
         // ClickHouse reads the other znode if the first one is missing.
         Client::plain(server.address()).expect(request::delete(FLAGS_PATH, -1), "ok");
         for text in ["status SERVER", "preflight zoo.cfg"].map(|it| run(&server, it).output) {
-            assert!(is_named(&text, "Keeper's /keeper/api_version"), "{text}");
+            assert!(is_named(&text, "contains /keeper/api_version"), "{text}");
         }
         run(&server, &format!("cli -server SERVER {REMEDY}"));
         assert!(!health(&server).contains("keeper-znodes"));

@@ -1041,7 +1041,7 @@ fn what_is_odd_about_an_ensemble_is_warned_of() {
             "peerType=participant conflicts with the server list; using the listed role, observer",
         ),
         ("1000", "server.1000=a:1:2", "myid 1000 is not from 0 to 255"),
-        ("1", "electionPortBindRetry=-5", "taken as 3"),
+        ("1", "electionPortBindRetry=-5", "using 3"),
         ("1", "oraclePath=/o\ngroup.1=1:2", "has no effect with groups"),
         (
             "1",

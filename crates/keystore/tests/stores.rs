@@ -135,7 +135,7 @@ fn what_is_not_supported_says_what_to_do() {
         (("ca.der", &certificate), StoreError::BareCertificate, "openssl x509 -inform der"),
         (("x.bcfks", &bcfks), StoreError::Bcfks, "signed BCFKS"),
         (("x.jks", b""), StoreError::Empty, "copy"),
-        (("x.jks", b"hello"), StoreError::Unknown(Some(StoreType::Jks)), "no JKS store"),
+        (("x.jks", b"hello"), StoreError::Unknown(Some(StoreType::Jks)), "not a JKS store"),
         (("x", b"hello"), StoreError::Unknown(None), "use JKS, PKCS12 or PEM"),
     ] {
         assert_eq!(refused(store, PASSWORD), error, "{}", store.0);
