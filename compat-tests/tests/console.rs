@@ -101,10 +101,11 @@ fn the_console_works_in_a_browser() {
             load.ask("load", &request::create("/lock", ""));
             load.ask("load", &request::create_flags("/lock/<b>-lock-", 3));
             load.ask("load", &request::read(op::DATA, "/load", true));
+            // The console lists a busy path only while its znode exists.
+            load.ask("load", &request::create("/load/x", "data"));
             while !done.load(Ordering::Relaxed) {
-                load.ask("load", &request::create("/load/x", "data"));
                 load.ask("load", &request::read(op::DATA, "/load/x", false));
-                load.ask("load", &request::delete("/load/x", -1));
+                load.ask("load", &request::set_data("/load/x", Some(b"data"), -1));
                 load.transcript.clear();
                 std::thread::sleep(Duration::from_millis(5));
             }
