@@ -249,10 +249,11 @@ impl Membership {
         };
         self.phase = Phase::Verifying(passed);
         let Some(answers) = answers else { return self.poll(view) };
-        let is_member = view.config.members.contains_key(&self.me);
+        let members = &view.config.members;
+        let has_peers = members.contains_key(&self.me) && members.len() > 1;
         self.blocked = match answers.other_leader(view) {
             Some(wait) => Some(wait),
-            None if !is_member => None,
+            None if !has_peers => None,
             None if !view.is_listening => Some(Wait::OwnAddress),
             None => Some(answers.unable_to_reach(self.me, view))
                 .filter(|servers| !servers.is_empty())

@@ -214,3 +214,12 @@ fn a_ready_leader_reports_another_leader_until_that_is_gone() {
     step(&mut server, &view("1"), ".dd");
     assert_eq!((server.wait(&view("1")), server.is_ready()), (None, true));
 }
+
+#[test]
+fn a_single_server_does_not_wait_for_its_own_name() {
+    let (mut server, view) = (server("1", None, "."), View { is_listening: false, ..view("1") });
+    for _ in 0..REACHABILITY_CHECKS {
+        step(&mut server, &view, ".");
+    }
+    assert!(server.is_ready());
+}
