@@ -83,6 +83,14 @@ spec:
             httpGet: { path: /readyz, {{ $probe }} }
             periodSeconds: 5
             timeoutSeconds: 5
+          {{- /* Without the size signal, Helm may not have talked to a cluster, and guesses its version. */}}
+          {{- if and $hasSizeSignal (gt (int .Values.members) 1) (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}
+          # The Service must drop this pod before its clients reconnect. A connection attempt that is
+          # routed to a deleted pod hangs for most of the session timeout.
+          lifecycle:
+            preStop:
+              sleep: { seconds: 3 }
+          {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
