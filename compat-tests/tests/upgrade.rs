@@ -23,9 +23,9 @@ use oxkeeper_driver::client::{CreateMode, State};
 use oxkeeper_driver::{Acl, Builder, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;
 
-const PREVIOUS_VERSION: &str = "0.2.0";
+const PREVIOUS_VERSION: &str = "0.3.0";
 /// What the tag of that version names. A clone may have no tags.
-const PREVIOUS_SOURCE: &str = "bc7a10deecf287176e08f7374783ccb98bc4540f";
+const PREVIOUS_SOURCE: &str = "01a7cde2bfa75e57e22c70bc7b2c441742080eaa";
 
 /// Enough writes for a snapshot, and for a zxid whose digest every member keeps.
 const WRITES: u64 = 300;
