@@ -11,13 +11,14 @@ use crate::purge::purge;
 use crate::{Calendar, Failure, OnBytes, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, OpenMode, read_full};
-use oxkeeper_store::integrity::Gap;
-use oxkeeper_store::log_bytes::{LogBytes as _, LogWindow};
-use oxkeeper_store::log_directory::{LogDirectory, Mismatch};
-use oxkeeper_store::log_format::{
+use oxkeeper_store::format::log::{
     FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, scan, scan_bytes, write_record,
 };
+use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::recovery::follows;
+use oxkeeper_store::store::integrity::Gap;
+use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
+use oxkeeper_store::txn_log::reader::LogWindow;
 use oxkeeper_store::{Directories, DiskRef, RealDisk, names, session_notes, snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -852,7 +853,7 @@ fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_store::log_format::TXN_HEADER_BYTES;
+    use oxkeeper_store::format::log::TXN_HEADER_BYTES;
     use oxkeeper_store::names::Compression;
     use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotWriter};
     use oxkeeper_tree::{Tree, TreeOptions};

@@ -6,9 +6,12 @@ use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::disk::{Disk as _, OpenMode, RealDisk};
-use oxkeeper_store::log_bytes::{LogBytes as _, LogWindow};
-use oxkeeper_store::log_format::{self, END_OF_RECORD, FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES};
+use oxkeeper_store::format::log::{
+    self as log_format, END_OF_RECORD, FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES,
+};
+use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::recovery::follows;
+use oxkeeper_store::txn_log::reader::LogWindow;
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, BufRead, BufWriter, Seek as _, SeekFrom, Write};

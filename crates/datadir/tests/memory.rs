@@ -8,7 +8,7 @@ use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
 use oxkeeper_proto::txn::{Txn, encode};
-use oxkeeper_store::log_format::{FILE_HEADER, write_record};
+use oxkeeper_store::format::log::{FILE_HEADER, write_record};
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{Directories, RealDisk};

@@ -8,9 +8,12 @@ use crate::error::Error;
 use crate::files::{History, Log};
 use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::{Mark, Zxid};
-use oxkeeper_store::log_bytes::{LogBytes, LogFile};
-use oxkeeper_store::log_format::{self, ERROR_TYPE, LogEnd, Record, Scan, scan_while};
+use oxkeeper_store::format::log::{
+    self as log_format, ERROR_TYPE, LogEnd, Record, Scan, scan_while,
+};
+use oxkeeper_store::format::log_bytes::LogBytes;
 use oxkeeper_store::recovery::follows;
+use oxkeeper_store::txn_log::reader::LogFile;
 use std::io;
 use std::ops::ControlFlow;
 

@@ -423,8 +423,8 @@ fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_store::disk::sim::SimDisk;
     use oxkeeper_store::names::Compression;
-    use oxkeeper_store::sim_disk::SimDisk;
     use oxkeeper_store::{Directories, DiskRef, OpenOptions};
     use oxkeeper_zab::Sid;
 

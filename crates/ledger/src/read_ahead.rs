@@ -92,7 +92,7 @@ fn read(
 mod tests {
     use super::*;
     use oxkeeper_store::OpenOptions;
-    use oxkeeper_store::log_format::{FILE_HEADER, write_record};
+    use oxkeeper_store::format::log::{FILE_HEADER, write_record};
     use oxkeeper_store::recovery::recover;
 
     /// Returns a log of this many records, all different.

@@ -6,7 +6,7 @@ use oxkeeper_proto::{Begins, Standing};
 use oxkeeper_store::{Corrupt, StartFindings, Store};
 use oxkeeper_zab::{Durable, Sid};
 
-/// Judges the files of the member `me` (see [`oxkeeper_store::standing`]), tells the operator if
+/// Judges the files of the member `me` (see [`oxkeeper_store::recovery::standing`]), tells the operator if
 /// they are not as the member left them, and returns the state that consensus starts from.
 ///
 /// `is_counted` says that the operator lets a new member vote although a voter is missing

@@ -9,8 +9,8 @@ use oxkeeper_ledger::{
 use oxkeeper_proto::records::{CreateTxn, DeleteTxn, TxnHeader};
 use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Mark, Milestone, OpCode, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
 use oxkeeper_store::{Directories, Disk, DiskRef, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};

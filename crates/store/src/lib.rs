@@ -4,41 +4,47 @@
 //! This crate knows file names, zxids and payloads as bytes. `tree` knows what they mean, and
 //! `replica` and the server decide when to fsync, to roll or to take a snapshot.
 //!
-//! Read in this order: [`names`] (the files of a directory), [`log_format`] and [`snapshot`] (the
-//! formats), [`recovery`] (choosing the valid state at startup), [`txn_log`] (appending), [`store`]
-//! (the whole directory).
+//! The modules are layers. Each uses only those before it, which a test enforces:
+//!
+//! 1. [`names`] and [`disk`]: file names, the file system and the data directories.
+//! 2. [`mod@format`]: the file formats.
+//! 3. [`txn_log`], [`snapshot`] and [`session_notes`]: reading and writing those files.
+//! 4. [`recovery`]: choosing the valid state at startup, and the epochs that it may claim.
+//! 5. [`store`]: the open directories of a running server, with purge, truncation and repair.
 
 #![forbid(unsafe_code)]
 
-pub mod adopt;
-mod atomic_file;
-mod chunk;
-mod copy_ahead;
 pub mod disk;
-pub mod epochs;
-pub mod integrity;
-pub mod log_ahead;
-pub mod log_bytes;
-pub mod log_directory;
-pub mod log_format;
-mod log_index;
+pub mod format;
 pub mod names;
-pub mod purge;
 pub mod recovery;
-mod repair;
 pub mod session_notes;
-pub mod sim_disk;
 pub mod snapshot;
-pub mod standing;
 pub mod store;
-mod truncate;
 pub mod txn_log;
-mod write_back;
 
-pub use disk::{Disk, DiskFile, DiskRef, FileRef, RealDisk};
-pub use epochs::{EpochFiles, Epochs, begin_as_new_member};
-pub use recovery::{Corrupt, OpenError, OpenOptions};
-pub use standing::StartFindings;
-pub use store::{Directories, Logged, Opened, Store};
+pub use disk::write_back::Pace;
+pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
+pub use recovery::epochs::{EpochFiles, Epochs, begin_as_new_member};
+pub use recovery::standing::StartFindings;
+pub use recovery::{Corrupt, Logged, OpenError, OpenOptions};
+pub use store::{Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
-pub use write_back::Pace;
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_layer_uses_a_later_one() {
+        let layers = [
+            "names",
+            "disk",
+            "format",
+            "txn_log",
+            "snapshot",
+            "session_notes",
+            "recovery",
+            "store",
+        ];
+        oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), &layers);
+    }
+}

@@ -7,6 +7,10 @@ use oxkeeper_proto::zxid::Zxid;
 
 /// The directory below dataDir and dataLogDir that holds the files.
 pub const VERSION_DIRECTORY: &str = "version-2";
+/// The highest epoch that a member has accepted.
+pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+/// The epoch of a member's history.
+pub const CURRENT_EPOCH: &str = "currentEpoch";
 /// The prefix of every name that Java must ignore.
 pub const OWN_PREFIX: &str = "oxkeeper.";
 /// The lock of a running server.
@@ -15,9 +19,9 @@ pub const LOCK: &str = "oxkeeper.lock";
 pub const RESERVE: &str = "oxkeeper.reserve";
 /// The mark that the last log was closed.
 pub const CLEAN: &str = "oxkeeper.clean";
-/// The record of a member ([`crate::standing`]).
+/// The record of a member ([`crate::recovery::standing`]).
 pub const EPOCHS: &str = "oxkeeper.epochs";
-/// The record of the log directory that belongs here ([`crate::log_directory`]).
+/// The record of the log directory that belongs here ([`crate::txn_log::directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
 /// The newest notes on sessions, beside the logs ([`crate::session_notes`]).
 pub const SESSIONS: &str = "oxkeeper.sessions";
@@ -113,6 +117,12 @@ pub fn is_plain_log(name: &str) -> bool {
 /// Returns whether a snapshot has a name that servers give to finished ones.
 pub fn is_plain_snapshot(name: &str) -> bool {
     snapshot_zxid(name).is_some_and(|zxid| name == snapshot_name(zxid, Compression::of_name(name)))
+}
+
+/// Returns the index of the first log, in order, that can hold a zxid behind `base`.
+pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
+    // A log that begins right behind the snapshot makes the one before superfluous.
+    logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
 
 fn zxid_of(name: &str, kind: &str) -> Option<Zxid> {

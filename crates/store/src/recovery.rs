@@ -15,36 +15,35 @@
 //!
 //! [`crate::store`] opens directories with it, and repairs them.
 
+pub(crate) mod copy_ahead;
+pub mod epochs;
 mod history;
+mod log_copy;
+pub(crate) mod log_tail;
+mod logged;
 mod replay;
+pub mod standing;
 
-pub use history::{History, Piece, Tail, examine, follows};
+pub use crate::format::Corrupt;
+pub use crate::format::log::follows;
+pub use history::{History, Piece, Tail, examine};
+pub use logged::Logged;
 pub use replay::{Records, Replay};
 
+use crate::disk::sim::SimDisk;
 use crate::disk::{DiskRef, OpenMode};
-use crate::log_bytes::LogFile;
 use crate::names;
-use crate::sim_disk::SimDisk;
 use crate::snapshot::{
     FILE_HEADER, SnapshotDigest, SnapshotEnd, SnapshotReader, decode_snapshot_framing,
     looks_complete,
 };
+use crate::txn_log::reader::LogFile;
 use history::{proves, unproven};
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// A corrupt history, and what its owner can do.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason} {remedy}")]
-pub struct Corrupt {
-    /// The damage, with file, offset and zxid.
-    pub reason: String,
-    /// The remedy.
-    pub remedy: String,
-}
 
 /// The reason why a directory was not opened.
 #[derive(Debug, thiserror::Error)]
@@ -300,7 +299,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         failed.clear();
     }
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
-    let first_needed = needed_from(logs.iter().map(|(zxid, _)| *zxid), base);
+    let first_needed = names::needed_from(logs.iter().map(|(zxid, _)| *zxid), base);
     let files = logs[first_needed..]
         .iter()
         .map(|(_, name)| open_log(place, name))
@@ -325,12 +324,6 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     notes.append(&mut history.notes);
     history.notes = notes;
     Ok(Recovered { snapshot: loaded, history, files, is_empty: false })
-}
-
-/// Returns the index of the first log, in order, that can hold a zxid behind `base`.
-pub(crate) fn needed_from(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
-    // A log that begins right behind the snapshot makes the one before superfluous.
-    logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
 
 /// Recovers a directory from names and bytes, for tests and fuzzing. The state of a snapshot is its

@@ -1,72 +1,17 @@
-//! Snapshot files: a frame around a body of opaque bytes, plain or compressed with gzip or snappy.
-//!
-//! ```text
-//! "ZKSN" 00000002 ffffffffffffffff
-//! body, ends with the string "/" (00000001 2f)                SEAL
-//! [ zxid i64, digest version i32, digest i64 ]                SEAL     if digests are on
-//! [ last processed zxid i64 ]                                 SEAL     if that is on
-//! SEAL = Adler-32 of every byte so far as i64, the string "/"
-//! ```
-//! The sections have no marks, and their number follows from what is left of the file. The reader
-//! of the body knows where it ends; [`verify`] finds that from the back.
+//! Reads and writes snapshot files. [`crate::format::snapshot`] describes their bytes.
 
 mod reader;
 mod writer;
 
+pub use crate::format::snapshot::*;
 pub use reader::{SnapshotReader, read_back, verify};
 pub use writer::SnapshotWriter;
 
 use crate::disk::{DiskFile, DiskRef, OpenMode};
 use crate::names::Compression;
-use oxkeeper_proto::zxid::Zxid;
-use simd_adler32::Adler32;
+use oxkeeper_proto::Zxid;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
-
-/// The magic of every snapshot.
-pub const FILE_HEADER: [u8; 16] = *b"ZKSN\x00\x00\x00\x02\xff\xff\xff\xff\xff\xff\xff\xff";
-/// The string "/", which ends the body and every seal.
-pub const TERMINATOR: [u8; 5] = [0, 0, 0, 1, b'/'];
-
-const SEAL_BYTES: usize = 8 + TERMINATOR.len();
-const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
-
-const SNAPPY_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// Magic, version 1, lowest compatible version 1.
-const SNAPPY_HEADER: [u8; 16] =
-    [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
-
-/// The digest that a snapshot carries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotDigest {
-    /// The transaction after which the tree had this digest; 0 if nothing was applied. In Java's
-    /// fuzzy snapshots it may lie above the snapshot's zxid: the digest holds once the log was
-    /// replayed up to there.
-    pub zxid: Zxid,
-    /// The version of the digest's calculation, 2 today.
-    pub version: i32,
-    /// The digest.
-    pub digest: u64,
-}
-
-/// The sections behind the body.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotEnd {
-    /// The digest, which old or differently configured writers leave out.
-    pub digest: Option<SnapshotDigest>,
-    /// The last zxid that the writer had processed. Java reads the one in the file name instead.
-    pub last_zxid: Option<Zxid>,
-}
-
-/// A parsed snapshot in memory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotFraming {
-    /// The sessions, ACLs and nodes with their terminator.
-    pub body: Range<usize>,
-    /// The sections behind the body.
-    pub end: SnapshotEnd,
-}
 
 /// A finished snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,145 +24,8 @@ pub struct SnapshotFile {
     pub size_bytes: u64,
 }
 
-/// What is wrong with the frame around a snapshot's body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum FramingError {
-    /// The file does not begin with the magic.
-    #[error("bad magic number, expected ZKSN")]
-    NoMagic,
-    /// The last bytes are no valid sections, in any of the possible layouts.
-    #[error("checksum mismatch or truncated file")]
-    NoValidEnd,
-    /// The file ends within the sections after the body.
-    #[error("truncated after the last znode")]
-    Truncated,
-    /// A seal has the wrong checksum.
-    #[error("checksum mismatch: stored {stored:#x}, computed {actual:#x}")]
-    Checksum {
-        /// The checksum in the seal.
-        stored: i64,
-        /// The checksum of the bytes before it.
-        actual: u32,
-    },
-    /// A seal lacks its terminator.
-    #[error("missing \"/\" marker after a checksum")]
-    UnterminatedSeal,
-    /// A digest in text form has a negative length.
-    #[error("the digest value is missing")]
-    NoDigestText,
-    /// A digest in text form is not a hexadecimal number.
-    #[error("the digest is not a number")]
-    DigestNotANumber,
-    /// This many bytes follow the last seal.
-    #[error("{0} unexpected bytes after the final checksum")]
-    TrailingBytes(usize),
-}
-
-impl From<FramingError> for io::Error {
-    fn from(error: FramingError) -> Self {
-        Self::new(io::ErrorKind::InvalidData, error)
-    }
-}
-
 fn corrupt(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
-}
-
-/// Parses an uncompressed snapshot.
-///
-/// # Errors
-/// When its header, a checksum or a section after the body is corrupt.
-pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingError> {
-    if bytes.len() < FILE_HEADER.len() || bytes[..4] != FILE_HEADER[..4] {
-        return Err(FramingError::NoMagic);
-    }
-    let start = bytes.len().saturating_sub(END_BYTES);
-    let mut sum = Adler32::new();
-    sum.write(&bytes[..start]);
-    let (tail, end) = find_tail(&sum, &bytes[start..])?;
-    Ok(SnapshotFraming { body: FILE_HEADER.len()..bytes.len() - tail, end })
-}
-
-/// The longest end of a snapshot: a digest in binary form, and the terminator before it.
-const END_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST_ZXID_BYTES;
-
-/// Finds the sections at the end of `last_bytes`, with which a snapshot ends. `sum` covers the
-/// bytes before them.
-fn find_tail(sum: &Adler32, last_bytes: &[u8]) -> Result<(usize, SnapshotEnd), FramingError> {
-    const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
-    for tail in [
-        SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
-        SEAL_BYTES + DIGEST_BYTES,
-        SEAL_BYTES + LAST_ZXID_BYTES,
-        SEAL_BYTES,
-    ] {
-        let Some(body) = last_bytes.len().checked_sub(tail) else { continue };
-        if !last_bytes[..body].ends_with(&TERMINATOR) {
-            continue;
-        }
-        let mut sum = sum.clone();
-        sum.write(&last_bytes[..body]);
-        if let Ok(end) = read_tail(sum.finish(), &last_bytes[body..]) {
-            return Ok((tail, end));
-        }
-    }
-    Err(FramingError::NoValidEnd)
-}
-
-/// Reads the seals and sections behind a body with the checksum `sum`, which includes the header.
-fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, FramingError> {
-    fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], FramingError> {
-        let (taken, left) = rest.split_at_checked(n).ok_or(FramingError::Truncated)?;
-        *rest = left;
-        Ok(taken)
-    }
-    fn long(rest: &mut &[u8]) -> Result<i64, FramingError> {
-        Ok(i64::from_be_bytes(take(rest, 8)?.try_into().expect("eight bytes")))
-    }
-    fn int(rest: &mut &[u8]) -> Result<i32, FramingError> {
-        Ok(i32::from_be_bytes(take(rest, 4)?.try_into().expect("four bytes")))
-    }
-    let sum_before = |rest: &[u8]| {
-        let mut adler = Adler32::from_checksum(sum);
-        adler.write(&tail[..tail.len() - rest.len()]);
-        adler.finish()
-    };
-    let seal = |rest: &mut &[u8]| {
-        let actual = sum_before(rest);
-        let stored = long(rest)?;
-        if stored != i64::from(actual) {
-            return Err(FramingError::Checksum { stored, actual });
-        }
-        if take(rest, TERMINATOR.len())? != TERMINATOR {
-            Err(FramingError::UnterminatedSeal)
-        } else {
-            Ok(())
-        }
-    };
-    let mut rest = tail;
-    let mut end = SnapshotEnd::default();
-    seal(&mut rest)?;
-    if !rest.is_empty() && rest.len() != LAST_ZXID_BYTES {
-        let zxid = Zxid(long(&mut rest)?);
-        let version = int(&mut rest)?;
-        let digest = if version < 2 {
-            let length = int(&mut rest)?;
-            let text =
-                take(&mut rest, usize::try_from(length).map_err(|_| FramingError::NoDigestText)?)?;
-            let text = std::str::from_utf8(text).map_err(|_| FramingError::DigestNotANumber)?;
-            u64::from_str_radix(text, 16).map_err(|_| FramingError::DigestNotANumber)?
-        } else {
-            long(&mut rest)? as u64
-        };
-        seal(&mut rest)?;
-        end.digest = Some(SnapshotDigest { zxid, version, digest });
-    }
-    if !rest.is_empty() {
-        end.last_zxid = Some(Zxid(long(&mut rest)?));
-        seal(&mut rest)?;
-    }
-    if rest.is_empty() { Ok(end) } else { Err(FramingError::TrailingBytes(rest.len())) }
 }
 
 /// Returns the compression of a snapshot by its first bytes, for files without a telling name.

@@ -1,59 +1,39 @@
 //! [`Store`] owns a server's `dataDir` and `dataLogDir`. It locks, recovers and repairs them on
 //! opening, and creates the transaction logs and snapshots in them.
 
-use crate::adopt::finish_adopting;
-use crate::copy_ahead::CopyAhead;
-use crate::disk::{DiskRef, Entry, Lock, OpenMode};
-use crate::epochs::EpochFiles;
-use crate::integrity::Inventory;
-use crate::log_bytes::LogFile;
-use crate::log_directory::{LogDirectory, Mismatch};
-use crate::log_format::scan_bytes;
-use crate::log_index::LogIndex;
-use crate::names::{self, Compression, VERSION_DIRECTORY};
-use crate::recovery::{self, History, Loaded, OpenError, OpenOptions, Place, Recovered, Replay};
-use crate::repair::repair;
+pub mod adopt;
+pub mod integrity;
+pub mod purge;
+mod truncate;
+
+use crate::disk::{Directories, DiskRef, Entry, Lock, OpenMode};
+use crate::format::log::scan_bytes;
+use crate::names::{self, Compression};
+use crate::recovery::copy_ahead::CopyAhead;
+use crate::recovery::epochs::EpochFiles;
+use crate::recovery::log_tail::repair;
+use crate::recovery::standing::StartFindings;
+use crate::recovery::{
+    self, History, Loaded, Logged, OpenError, OpenOptions, Place, Recovered, Replay,
+};
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
-use crate::standing::StartFindings;
+use crate::store::adopt::finish_adopting;
+use crate::store::integrity::Inventory;
+use crate::txn_log::directory::{LogDirectory, Mismatch};
+use crate::txn_log::index::LogIndex;
+use crate::txn_log::reader::LogFile;
 use crate::txn_log::{LogOptions, TxnLog};
-use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
+use oxkeeper_proto::lineage::{Mark, Milestone};
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The file beside `version-2` by which an operator confirms that an empty or new database is meant
 /// to be used.
 pub const INITIALIZE: &str = "initialize";
-
-/// The data directories of a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Directories {
-    /// `dataDir`: snapshots, epochs, `myid`.
-    pub data: PathBuf,
-    /// `dataLogDir`: logs; the same as `data` unless configured.
-    pub log: PathBuf,
-}
-
-impl Directories {
-    /// Returns one directory for both.
-    pub fn one(data: impl Into<PathBuf>) -> Self {
-        let data = data.into();
-        Self { log: data.clone(), data }
-    }
-
-    /// The directory of snapshots and epoch files.
-    pub fn snapshots(&self) -> PathBuf {
-        self.data.join(VERSION_DIRECTORY)
-    }
-
-    /// The directory of the logs.
-    pub fn logs(&self) -> PathBuf {
-        self.log.join(VERSION_DIRECTORY)
-    }
-}
 
 /// An opened directory.
 pub struct Opened<T> {
@@ -77,64 +57,24 @@ pub struct Opened<T> {
     pub notes: Vec<String>,
 }
 
-/// What a start has found in the logs after the loaded snapshot.
-#[derive(Clone, Debug, Default)]
-pub struct Logged {
-    /// The zxid of that snapshot, or 0 without one.
-    pub behind: Zxid,
-    /// The first transaction of each epoch in these logs.
-    pub begins: Begins,
-    /// The last transaction of the history.
-    pub last: Milestone,
-    /// Why these are not the logs that belong to the data directory.
-    pub(crate) mismatch: Option<Mismatch>,
-    /// First and last zxid of each epoch in the log behind the snapshot.
-    epochs: Vec<(Zxid, Zxid)>,
-    /// The zxids in the names of all logs.
-    logs: Vec<Zxid>,
-}
-
-impl Logged {
-    /// Returns whether a log with this first zxid is there.
-    pub fn has_log(&self, first: Zxid) -> bool {
-        self.logs.contains(&first)
-    }
-
-    /// Returns whether the logs have transactions on both sides of a zxid, with or without that
-    /// zxid itself.
-    pub fn goes_past(&self, zxid: Zxid) -> bool {
-        let is_between = self.logs.iter().any(|first| *first <= zxid)
-            && self.logs.iter().any(|first| *first > zxid);
-        is_between || self.lacks(zxid)
-    }
-
-    /// Returns whether a zxid lies between the snapshot and the end of the history, and yet is in
-    /// no log.
-    pub fn lacks(&self, zxid: Zxid) -> bool {
-        zxid > self.behind
-            && zxid <= self.last.zxid
-            && !self.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid))
-    }
-}
-
 /// The first zxid of a log, and the name of its file.
 type NamedLog = (Zxid, String);
 
 /// A server's directories.
 pub struct Store {
-    pub(crate) disk: DiskRef,
-    pub(crate) directories: Directories,
+    disk: DiskRef,
+    directories: Directories,
     /// The snapshots that were verified, by name and length, and whether they are whole.
-    pub(crate) read_back: BTreeMap<(String, u64), bool>,
+    read_back: BTreeMap<(String, u64), bool>,
     /// The snapshots that this process has written or started with, by name and length.
-    pub(crate) own: BTreeSet<(String, u64)>,
-    pub(crate) last: Option<Zxid>,
+    own: BTreeSet<(String, u64)>,
+    last: Option<Zxid>,
     found: StartFindings,
     logged: Logged,
-    pub(crate) index: LogIndex,
+    index: LogIndex,
     epochs: EpochFiles,
-    pub(crate) inventory: Inventory,
-    pub(crate) locks: Vec<Lock>,
+    inventory: Inventory,
+    locks: Vec<Lock>,
 }
 
 impl Store {
@@ -412,7 +352,7 @@ impl Store {
             let path = directory.join(names::log_name(lost));
             return Err(OpenError::Io(path, io::ErrorKind::NotFound.into()));
         }
-        let needed = &logs[recovery::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
+        let needed = &logs[names::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
         let open = |(first, name): &(Zxid, String)| {
             Ok(LogFile::open(&self.disk, &directory, name)?.from(self.index.offset(*first, after)))
         };

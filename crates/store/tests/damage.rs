@@ -4,9 +4,9 @@ mod common;
 
 use common::{body, open, options, payload};
 use oxkeeper_proto::{Mark, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::recover;
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{Corrupt, LogOptions, Logged, OpenOptions, StartFindings, Store};
 use std::path::Path;
 
@@ -164,9 +164,9 @@ fn an_older_snapshot_does_not_bring_back_what_a_leader_replaced() {
     // leader, then its transactions.
     let at = |epoch: u32, counter: u32| Zxid::new(epoch, counter);
     let log = |first: Zxid, zxids: &[Zxid]| {
-        let mut bytes = oxkeeper_store::log_format::FILE_HEADER.to_vec();
+        let mut bytes = oxkeeper_store::format::log::FILE_HEADER.to_vec();
         zxids.iter().for_each(|zxid| {
-            oxkeeper_store::log_format::write_record(&mut bytes, &payload(zxid.0, b"x"))
+            oxkeeper_store::format::log::write_record(&mut bytes, &payload(zxid.0, b"x"))
         });
         (format!("log.{first:x}"), bytes)
     };
@@ -204,16 +204,16 @@ fn what_java_leaves_behind_is_accepted() {
         payload
     };
     let log = |name: &str, records: &[Vec<u8>], tail: &[u8]| {
-        let mut bytes = oxkeeper_store::log_format::FILE_HEADER.to_vec();
+        let mut bytes = oxkeeper_store::format::log::FILE_HEADER.to_vec();
         records
             .iter()
-            .for_each(|payload| oxkeeper_store::log_format::write_record(&mut bytes, payload));
+            .for_each(|payload| oxkeeper_store::format::log::write_record(&mut bytes, payload));
         bytes.extend_from_slice(tail);
         bytes.resize(bytes.len() + 3000, 0);
         (name.to_owned(), bytes)
     };
     let mut torn = Vec::new();
-    oxkeeper_store::log_format::write_record(&mut torn, &record(3, 5));
+    oxkeeper_store::format::log::write_record(&mut torn, &record(3, 5));
     let unmarked = torn[..torn.len() - 1].to_vec();
     torn.truncate(30);
     let both = [record(1, 5), record(2, 5)];
@@ -329,7 +329,7 @@ fn what_java_leaves_behind_is_accepted() {
                 .filter(|(name, _)| oxkeeper_store::names::is_plain_log(name))
                 .max_by_key(|(name, _)| oxkeeper_store::names::log_zxid(name))
                 .unwrap();
-            let scan = oxkeeper_store::log_format::decode_log(&last.1).1;
+            let scan = oxkeeper_store::format::log::decode_log(&last.1).1;
             assert!(scan.first.is_some() && scan.data_end == scan.good_end, "{case}");
         }
     }

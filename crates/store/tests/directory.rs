@@ -4,9 +4,9 @@ mod common;
 
 use common::{directories, history, open, options, payload, shared};
 use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{
     Directories, EpochFiles, Logged, OpenError, OpenOptions, StartFindings, Store,
     begin_as_new_member,

@@ -4,8 +4,8 @@ mod common;
 
 use common::{open, payload};
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{Compression, VERSION_DIRECTORY};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{AppendError, Disk, LogOptions, OpenError, TxnLog};
 use std::path::Path;
 

@@ -4,10 +4,10 @@ mod common;
 
 use common::{options, payload, write_snapshot};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::integrity::{verify, verify_unopened};
-use oxkeeper_store::log_directory::LogDirectory;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::store::integrity::{verify, verify_unopened};
+use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;

@@ -4,10 +4,10 @@
 mod common;
 
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::log_format::{FILE_HEADER, decode_log, write_record};
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use oxkeeper_store::names::{Compression, is_plain_log, is_plain_snapshot, snapshot_zxid};
 use oxkeeper_store::recovery::{read_opaque_body, recover};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{
     SnapshotDigest, SnapshotEnd, SnapshotReader, TERMINATOR, decode_snapshot_framing, verify,
 };

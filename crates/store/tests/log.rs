@@ -4,8 +4,8 @@ mod common;
 
 use common::{directories, history, open, options, payload, shared};
 use oxkeeper_proto::Zxid;
-use oxkeeper_store::log_format::{FILE_HEADER, decode_log};
-use oxkeeper_store::sim_disk::SimDisk;
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::format::log::{FILE_HEADER, decode_log};
 use oxkeeper_store::txn_log::padded_size;
 use oxkeeper_store::{AppendError, LogOptions, Pace, Synced, TxnLog};
 use std::path::Path;

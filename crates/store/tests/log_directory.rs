@@ -5,11 +5,11 @@ mod common;
 
 use common::{payload, shared, write_snapshot};
 use oxkeeper_proto::{Begins, Milestone, Standing, Zxid};
-use oxkeeper_store::log_directory::LogDirectory;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::read_opaque_body;
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::SnapshotEnd;
+use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{
     Directories, Disk as _, LogOptions, OpenOptions, StartFindings, Store, TxnLog,
 };

@@ -5,9 +5,9 @@ mod common;
 
 use common::{directories, payload, shared};
 use oxkeeper_proto::{Milestone, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::{Replay, read_opaque_body};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{Directories, DiskRef, LogOptions, OpenOptions, RealDisk, Store};
 use peak_alloc::PeakAlloc;
 

@@ -7,9 +7,9 @@ use common::{open, options, payload};
 use fastrand::Rng;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::OpenMode;
-use oxkeeper_store::log_format::{FILE_HEADER, write_record};
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::format::log::{FILE_HEADER, write_record};
 use oxkeeper_store::names::Compression;
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{LogOptions, TxnLog};
 use std::path::Path;
 

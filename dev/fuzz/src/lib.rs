@@ -32,7 +32,8 @@ use oxkeeper_replica::front::{Flow, Front, FrontOptions, Outlets};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::prepare::PrepareOptions;
 use oxkeeper_replica::request::{Now, read_multi};
-use oxkeeper_store::{OpenOptions, log_format, recovery, snapshot as store_snapshot};
+use oxkeeper_store::format::log as log_format;
+use oxkeeper_store::{OpenOptions, recovery, snapshot as store_snapshot};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use oxkeeper_zab::{
     Candidate, Config, Election, ElectionOptions, ElectionOutput, InitialMessage, LeaseMessage,

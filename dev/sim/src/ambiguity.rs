@@ -7,7 +7,7 @@
 
 use crate::layout;
 use oxkeeper_store::Disk;
-use oxkeeper_store::log_format::write_record;
+use oxkeeper_store::format::log::write_record;
 
 const SECTOR_BYTES: usize = 512;
 /// A record begins with its checksum and the length of its payload.
@@ -39,7 +39,7 @@ fn has_lost_one_byte_with_its_sector(log: &[u8], offset: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_store::log_format::{FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, decode_log};
+    use oxkeeper_store::format::log::{FILE_HEADER, LogEnd, RECORD_OVERHEAD_BYTES, decode_log};
 
     #[test]
     fn these_are_exactly_the_lost_sectors_that_a_start_refuses() {

@@ -3,8 +3,8 @@
 //! `server`.
 
 use oxkeeper_store::DiskRef;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Disk, OpenMode};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_zab::membership::recorded_membership;
 use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
 use std::io;

@@ -3,8 +3,8 @@
 
 use oxkeeper_store::Directories;
 use oxkeeper_store::disk::Disk;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::{CLEAN, RESERVE, TORN};
-use oxkeeper_store::sim_disk::SimDisk;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -4,8 +4,8 @@
 
 use crate::member::Work;
 use oxkeeper_proto::{Mutant, mutant};
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::disk::{Entry, Lock, OpenMode};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::{Disk, DiskFile, DiskRef, FileRef, names};
 use oxkeeper_zab::{DiskStep, PacketKind};
 use std::collections::VecDeque;

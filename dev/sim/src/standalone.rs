@@ -15,7 +15,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::DiskRef;
-use oxkeeper_store::sim_disk::SimDisk;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_tree::{Tree, TreeOptions};
 use std::sync::Arc;
 

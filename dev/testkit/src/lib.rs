@@ -5,6 +5,7 @@
 
 mod directory;
 mod guards;
+mod layers;
 pub mod manual;
 pub mod ports;
 mod random;
@@ -12,5 +13,6 @@ mod wait;
 
 pub use directory::TemporaryDirectory;
 pub use guards::{ChildGuard, SetOnDrop};
+pub use layers::assert_layers;
 pub use random::{Rng, rng, seed};
 pub use wait::{TIMEOUT, Wait, wait_for, wait_for_ok, wait_until};

@@ -41,7 +41,7 @@ const MEASURED: &[&str] = &[
 ];
 
 /// The simulator's disk is a test tool.
-const NOT_MEASURED: &[&str] = &["/sim_disk.rs"];
+const NOT_MEASURED: &[&str] = &["/disk/sim.rs"];
 
 /// Stands for all lines of a function or file that is never entered.
 const ALL: &str = "*";

@@ -13,7 +13,7 @@ use oxkeeper_ledger::write_whole;
 use oxkeeper_monitor::health::{FileCorruption, Repair};
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::is_no_space;
-use oxkeeper_store::integrity::{Damage, verify};
+use oxkeeper_store::store::integrity::{Damage, verify};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};

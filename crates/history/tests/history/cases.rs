@@ -9,9 +9,9 @@ use oxkeeper_history::{
 };
 use oxkeeper_proto::lineage::{Begins, Milestone};
 use oxkeeper_proto::{ErrorCode, SessionId, Zxid};
-use oxkeeper_store::log_format::decode_log;
+use oxkeeper_store::format::epoch_record::Record;
+use oxkeeper_store::format::log::decode_log;
 use oxkeeper_store::names;
-use oxkeeper_store::standing::Record;
 use oxkeeper_testkit::Rng;
 use std::cell::Cell;
 use std::fs;

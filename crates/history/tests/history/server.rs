@@ -8,7 +8,7 @@ use oxkeeper_proto::records::{
 };
 use oxkeeper_proto::txn::{Txn, encode};
 use oxkeeper_proto::{AclEntry, AclList, Record as _, SessionId, Write as _, Zxid, acl};
-use oxkeeper_store::log_format::{FILE_HEADER, write_record};
+use oxkeeper_store::format::log::{FILE_HEADER, write_record};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{Directories, RealDisk};

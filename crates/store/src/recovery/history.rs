@@ -2,9 +2,10 @@
 //! and without gaps, and only a torn tail may be ignored.
 
 use super::{Corrupt, OpenError, corrupt};
-use crate::log_bytes::{LogBytes as _, LogFile, LogWindow};
-use crate::log_format::{ERROR_TYPE, LogEnd, Record, Scan, known_record_at, scan_bytes};
-use crate::log_index::{LogIndex, Waypoint};
+use crate::format::log::{ERROR_TYPE, LogEnd, Record, Scan, follows, known_record_at, scan_bytes};
+use crate::format::log_bytes::LogBytes as _;
+use crate::txn_log::index::{LogIndex, Waypoint};
+use crate::txn_log::reader::{LogFile, LogWindow};
 use oxkeeper_proto::lineage::{Begins, Mark};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::zxid::Zxid;
@@ -70,11 +71,6 @@ impl Tail {
     pub fn is_clean(&self) -> bool {
         !self.mark_is_missing && self.data_end <= self.end
     }
-}
-
-/// Returns whether `next` can directly follow `last` (`successor-is-next`).
-pub fn follows(last: Zxid, next: Zxid) -> bool {
-    next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 
 const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2 directories \
@@ -315,7 +311,7 @@ impl Chain {
     ) -> io::Result<Accepted> {
         let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
         let wrong = |reason: String| Ok(Accepted::Wrong(reason));
-        if offset == crate::log_format::FILE_HEADER.len() && zxid != logs[index].zxid {
+        if offset == crate::format::log::FILE_HEADER.len() && zxid != logs[index].zxid {
             return wrong(format!("{name} starts at zxid {zxid}, which does not match its name"));
         }
         if zxid == self.base && record.kind != ERROR_TYPE {

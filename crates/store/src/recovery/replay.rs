@@ -1,8 +1,8 @@
 //! Iterates over the log records that recovery has validated, so that the caller can replay them.
 
 use super::{History, OpenError, Piece, corrupt};
-use crate::log_bytes::{LogFile, LogWindow};
-use crate::log_format::{Record, good_record_at, known_record_at};
+use crate::format::log::{Record, good_record_at, known_record_at};
+use crate::txn_log::reader::{LogFile, LogWindow};
 use oxkeeper_proto::zxid::Zxid;
 use std::path::PathBuf;
 

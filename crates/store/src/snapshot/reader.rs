@@ -4,7 +4,7 @@ use super::{
     END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, find_tail, packing,
     read_tail,
 };
-use crate::chunk::Chunk;
+use crate::disk::chunk::Chunk;
 use crate::disk::{DiskRef, FileReader, OpenMode};
 use crate::names::Compression;
 use simd_adler32::Adler32;

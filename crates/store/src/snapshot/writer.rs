@@ -3,9 +3,9 @@
 use super::{
     FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, TERMINATOR, corrupt, read_back,
 };
+use crate::disk::write_back::{Pace, WriteBack};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
-use crate::write_back::{Pace, WriteBack};
 use oxkeeper_proto::zxid::Zxid;
 use simd_adler32::Adler32;
 use std::io::{self, Write};

@@ -3,9 +3,9 @@
 #![allow(dead_code)] // each test program uses its part
 
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::{Replay, read_opaque_body};
-use oxkeeper_store::sim_disk::SimDisk;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, TERMINATOR};
 use oxkeeper_store::{Directories, DiskRef, LogOptions, OpenError, OpenOptions, Opened, Store};
 use std::io::Write;

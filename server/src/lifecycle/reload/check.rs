@@ -13,7 +13,7 @@ use oxkeeper_config::args::Request;
 use oxkeeper_config::{Loaded, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
 use oxkeeper_replica::reload;
-use oxkeeper_store::integrity::verify_unopened;
+use oxkeeper_store::store::integrity::verify_unopened;
 use oxkeeper_store::{Directories, RealDisk};
 use oxkeeper_zab::Config;
 use rustix::fs::Access;

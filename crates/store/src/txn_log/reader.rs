@@ -1,78 +1,15 @@
-//! Access to the bytes of a transaction log, either in memory or through a sliding window over the
-//! file, since a log can be larger than memory. [`crate::log_format`] parses them.
+//! Reads a transaction log through a sliding window, since a log can be larger than memory.
+//! [`crate::format::log`] parses the bytes.
 
 use crate::disk::{DiskRef, FileRef, OpenMode, end_before_padding, end_of_data, read_full};
-use crate::log_ahead::LogAhead;
-use crate::log_format::FILE_HEADER;
+use crate::format::log::FILE_HEADER;
+use crate::format::log_bytes::{LogBytes, WINDOW_BYTES};
 use crate::names;
 use oxkeeper_proto::zxid::Zxid;
-use simd_adler32::Adler32;
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-
-/// The size of the window. A longer record is read as a whole, but only after its checksum was
-/// verified, so that a corrupt length costs no memory.
-pub const WINDOW_BYTES: usize = 256 << 10;
-
-/// Readable bytes. Ranges lie within [`LogBytes::length`].
-pub trait LogBytes {
-    /// Their number. Zeros at the end of a file may be left out.
-    fn length(&self) -> usize;
-
-    /// The offset of the first record to read.
-    fn begin(&self) -> usize {
-        FILE_HEADER.len()
-    }
-
-    /// Returns a whole range.
-    fn get(&mut self, range: Range<usize>) -> io::Result<&[u8]>;
-
-    /// Passes a range to `visit` piece by piece until that returns false. The window for
-    /// [`LogBytes::get`] stays where it is.
-    fn pass(&mut self, range: Range<usize>, visit: &mut dyn FnMut(&[u8]) -> bool)
-    -> io::Result<()>;
-
-    /// Adler-32 of a range.
-    fn sum(&mut self, range: Range<usize>) -> io::Result<u32> {
-        let mut sum = Adler32::new();
-        self.pass(range, &mut |piece| {
-            sum.write(piece);
-            true
-        })?;
-        Ok(sum.finish())
-    }
-
-    /// One byte.
-    fn byte(&mut self, at: usize) -> io::Result<u8> {
-        let mut byte = 0;
-        self.pass(at..at + 1, &mut |piece| {
-            byte = piece[0];
-            false
-        })?;
-        Ok(byte)
-    }
-}
-
-impl LogBytes for &[u8] {
-    fn length(&self) -> usize {
-        self.len()
-    }
-
-    fn get(&mut self, range: Range<usize>) -> io::Result<&[u8]> {
-        Ok(&self[range])
-    }
-
-    fn pass(
-        &mut self,
-        range: Range<usize>,
-        visit: &mut dyn FnMut(&[u8]) -> bool,
-    ) -> io::Result<()> {
-        visit(&self[range]);
-        Ok(())
-    }
-}
 
 /// An open log. It stays readable when it is removed.
 #[derive(Clone)]
@@ -81,7 +18,7 @@ pub struct LogFile {
     pub name: String,
     /// The zxid in its name.
     pub zxid: Zxid,
-    file: FileRef,
+    pub(super) file: FileRef,
     length: usize,
     begin: usize,
 }
@@ -136,12 +73,6 @@ impl LogFile {
     /// Returns its bytes.
     pub fn bytes(&self) -> LogWindow {
         LogWindow::new(self.file.clone(), self.length, self.begin)
-    }
-
-    /// Returns its bytes for one pass from its first record on. A thread reads a long log ahead,
-    /// with up to 3 MiB.
-    pub fn bytes_ahead(&self) -> LogAhead {
-        LogAhead::new(self.file.clone(), self.bytes())
     }
 }
 

@@ -3,12 +3,12 @@
 
 use super::inventory::{Place, ancestors};
 use super::{Damage, Part};
-use crate::atomic_file::write_atomically;
 use crate::disk::OpenMode;
-use crate::log_directory::Logs;
+use crate::disk::atomic_file::write_atomically;
 use crate::names::{self, Compression};
 use crate::snapshot::SnapshotWriter;
 use crate::store::{Store, lock};
+use crate::txn_log::directory::Logs;
 use oxkeeper_proto::Zxid;
 use std::io;
 use std::path::{Path, PathBuf};

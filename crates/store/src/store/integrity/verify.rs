@@ -3,11 +3,11 @@
 
 use super::{Damage, Defect, Part};
 use crate::disk::DiskRef;
-use crate::epochs::EpochFiles;
-use crate::log_bytes::LogFile;
-use crate::log_directory::LogDirectory;
-use crate::recovery::{History, OpenError, examine, needed_from};
+use crate::recovery::epochs::EpochFiles;
+use crate::recovery::{History, OpenError, examine};
 use crate::store::{Directories, Store};
+use crate::txn_log::directory::LogDirectory;
+use crate::txn_log::reader::LogFile;
 use crate::{names, snapshot};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
@@ -100,7 +100,7 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
 /// Lists the logs that a start would read after a snapshot.
 fn needed_logs(disk: &DiskRef, directories: &Directories, base: Zxid) -> io::Result<Vec<Zxid>> {
     let mut logs = LogDirectory::new(disk, directories).logs()?;
-    Ok(logs.split_off(needed_from(logs.iter().copied(), base)))
+    Ok(logs.split_off(names::needed_from(logs.iter().copied(), base)))
 }
 
 /// Examines logs, and one of them only up to the offset in `end`.

@@ -1,9 +1,10 @@
 //! Read-ahead for one sequential pass over a large transaction log. A thread reads the file while
 //! the caller verifies and decodes the records.
 
-use crate::chunk::Chunk;
+use crate::disk::chunk::Chunk;
 use crate::disk::{FileReader, FileRef};
-use crate::log_bytes::{LogBytes, LogWindow};
+use crate::format::log_bytes::LogBytes;
+use crate::txn_log::reader::{LogFile, LogWindow};
 use std::io;
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -17,7 +18,7 @@ const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
 /// and is left to the window, which checks the sum before it holds the record.
 const MAX_JOINED_BYTES: usize = 4 << 20;
 
-/// See [`LogFile::bytes_ahead`](crate::log_bytes::LogFile::bytes_ahead). A range that does not
+/// See [`LogFile::bytes_ahead`]. A range that does not
 /// continue the pass is read through the window.
 pub struct LogAhead {
     window: LogWindow,
@@ -31,6 +32,14 @@ pub struct LogAhead {
     joined: Vec<u8>,
     /// Its offset.
     joined_start: usize,
+}
+
+impl LogFile {
+    /// Returns its bytes for one pass from its first record on. A thread reads a long log ahead,
+    /// with up to 3 MiB.
+    pub fn bytes_ahead(&self) -> LogAhead {
+        LogAhead::new(self.file.clone(), self.bytes())
+    }
 }
 
 impl LogAhead {
@@ -140,10 +149,9 @@ impl LogBytes for LogAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::sim::SimDisk;
     use crate::disk::{DiskRef, OpenMode};
-    use crate::log_bytes::LogFile;
-    use crate::log_format::{FILE_HEADER, LogEnd, TXN_HEADER_BYTES, scan_bytes, write_record};
-    use crate::sim_disk::SimDisk;
+    use crate::format::log::{FILE_HEADER, LogEnd, TXN_HEADER_BYTES, scan_bytes, write_record};
     use std::path::Path;
     use std::sync::Arc;
 

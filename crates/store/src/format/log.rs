@@ -10,12 +10,12 @@
 //! digest. These are pure functions of bytes. Whether damage is harmless also depends on the
 //! neighbouring files, which [`crate::recovery`] reads.
 
-use crate::log_bytes::{LogBytes, WINDOW_BYTES};
+pub use super::log_bytes::FILE_HEADER;
+
+use super::log_bytes::{LogBytes, WINDOW_BYTES};
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
 
-/// The header of every log.
-pub const FILE_HEADER: [u8; 16] = *b"ZKLG\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00";
 /// The bytes of a record without its payload.
 pub const RECORD_OVERHEAD_BYTES: usize = 13;
 /// The offset of the payload in a record, behind checksum and length.
@@ -101,6 +101,11 @@ pub struct Scan {
     pub data_end: usize,
     /// What follows the last valid record.
     pub end: LogEnd,
+}
+
+/// Returns whether `next` can directly follow `last` (`successor-is-next`).
+pub fn follows(last: Zxid, next: Zxid) -> bool {
+    next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 
 /// Returns the zxid of a payload; `None` if it is shorter than a header.

@@ -1,22 +1,17 @@
 //! Repairs the tail of the transaction log after a crash, before the server appends to it. Both
 //! Oxkeeper and ZooKeeper can read the result.
 
-use crate::atomic_file::replace_with;
-use crate::copy_ahead::CopyAhead;
+use super::log_copy::{copy, copy_known_records};
+use crate::disk::atomic_file::replace_with;
 use crate::disk::{DiskFile, DiskRef, OpenMode, is_no_space};
-use crate::log_bytes::{LogBytes as _, LogFile};
-use crate::log_format::{END_OF_RECORD, FILE_HEADER, known_record_at};
+use crate::format::clean_mark::CleanMark;
 use crate::names;
+use crate::recovery::copy_ahead::CopyAhead;
 use crate::recovery::{Recovered, Tail};
-use crate::txn_log::CleanMark;
+use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::mutant;
 use std::io;
 use std::path::Path;
-
-/// A log is copied in pieces of this length, each fsynced by itself, since other processes use the
-/// disk, too.
-const COPIED_BYTES: usize = 8 << 20;
-const BUFFER_BYTES: usize = 1 << 20;
 
 /// Makes the end of the last log trustworthy, and removes later logs that have no records.
 pub(crate) fn repair<T>(
@@ -103,81 +98,4 @@ fn rewrite(
 ) -> io::Result<()> {
     let temporary = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     replace_with(disk, directory, &temporary, name, fill)
-}
-
-/// Writes a file from front to back.
-struct Copy<'a> {
-    to: &'a dyn DiskFile,
-    at: u64,
-    buffer: Vec<u8>,
-    dirty_bytes: usize,
-}
-
-impl<'a> Copy<'a> {
-    fn new(to: &'a dyn DiskFile) -> Self {
-        Self { to, at: 0, buffer: Vec::new(), dirty_bytes: 0 }
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() < BUFFER_BYTES { Ok(()) } else { self.flush() }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.dirty_bytes >= COPIED_BYTES {
-            self.to.sync_data()?;
-            self.dirty_bytes = 0;
-        }
-        self.to.write_all_at(&self.buffer, self.at)?;
-        self.at += self.buffer.len() as u64;
-        self.dirty_bytes += self.buffer.len();
-        self.buffer.clear();
-        Ok(())
-    }
-}
-
-fn copy(file: &LogFile, range: std::ops::Range<usize>, to: &dyn DiskFile) -> io::Result<()> {
-    let mut copy = Copy::new(to);
-    let mut outcome = Ok(());
-    file.bytes().pass(range, &mut |piece| {
-        outcome = copy.write(piece);
-        outcome.is_ok()
-    })?;
-    outcome.and_then(|()| copy.flush())
-}
-
-/// Copies the good records of the last log and checks each again. The first check read the page
-/// cache, which may have dropped those pages since, and the disk may hold something else.
-fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Result<()> {
-    let end = copy_records(file, tail.end, to, || true)?;
-    if end < tail.end {
-        return Err(io::Error::other(format!(
-            "{} changed while it was being read, at offset {end}",
-            file.name
-        )));
-    }
-    Ok(())
-}
-
-/// Copies a log up to `until`, or to the first record that is not good, or while `goes_on`. Returns
-/// the end of the last copied record.
-pub(crate) fn copy_records(
-    file: &LogFile,
-    until: usize,
-    to: &dyn DiskFile,
-    goes_on: impl Fn() -> bool,
-) -> io::Result<usize> {
-    let mut bytes = file.bytes();
-    let mut copy = Copy::new(to);
-    copy.write(bytes.get(0..FILE_HEADER.len())?)?;
-    let mut offset = FILE_HEADER.len();
-    while offset < until && goes_on() {
-        let Some(record) = known_record_at(&mut bytes, offset)? else { break };
-        let end = record.end();
-        copy.write(&bytes.get(offset..end)?[..end - offset - 1])?;
-        copy.write(&[END_OF_RECORD])?;
-        offset = end;
-    }
-    copy.flush()?;
-    Ok(offset)
 }

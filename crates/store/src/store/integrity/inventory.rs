@@ -5,111 +5,20 @@
 //! would not do: some file systems renumber closed files, and an exact copy is as good as the
 //! original. Only the open log must be the same inode, because appends go there.
 
-use super::copy_back::KeptFile;
 use super::repair::Gap;
 use super::{Damage, Part};
-use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, read_full};
-use crate::log_format::END_OF_RECORD;
+use crate::disk::kept_file::{Fingerprint, KeptFile};
+use crate::disk::{DiskRef, Identity, OpenMode};
 use crate::names;
 use crate::store::Store;
+use crate::txn_log::known::KnownLog;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Mutex, MutexGuard};
 use std::time::SystemTime;
-
-/// Covers a log up to the end of its first transaction header, or the seals of a snapshot.
-const SAMPLE_BYTES: usize = 60;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Fingerprint {
-    size: u64,
-    sample: [u8; SAMPLE_BYTES],
-}
-
-impl Fingerprint {
-    fn of_log(file: &dyn DiskFile) -> io::Result<Self> {
-        Self::at(file, 0)
-    }
-
-    fn of_snapshot(disk: &DiskRef, path: &Path) -> io::Result<Self> {
-        let file = disk.open(path, OpenMode::Read)?;
-        Self::at(&*file, file.size()?.saturating_sub(SAMPLE_BYTES as u64))
-    }
-
-    fn at(file: &dyn DiskFile, offset: u64) -> io::Result<Self> {
-        let mut sample = [0; SAMPLE_BYTES];
-        read_full(file, &mut sample, offset)?;
-        Ok(Self { size: file.size()?, sample })
-    }
-}
-
-/// A log of the history. Of old logs only the name is known.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KnownLog {
-    /// The zxid in its name.
-    pub first: Zxid,
-    /// Its last synced transaction.
-    pub last: Option<Zxid>,
-    /// The offset after that transaction.
-    pub(super) end: Option<u64>,
-    pub(super) identity: Option<Identity>,
-    fingerprint: Option<Fingerprint>,
-    writer: Option<Weak<dyn DiskFile>>,
-    pub kept: Option<KeptFile>,
-}
-
-impl KnownLog {
-    /// Describes a new log with its first records. It counts as open until `file` is dropped.
-    pub fn created(disk: &DiskRef, path: &Path, first: Zxid, file: &FileRef) -> Self {
-        Self {
-            first,
-            identity: disk.identity(path).ok(),
-            fingerprint: Fingerprint::of_log(&**file).ok(),
-            writer: Some(Arc::downgrade(file)),
-            kept: KeptFile::open(disk, path),
-            ..Self::default()
-        }
-    }
-
-    /// Notes that the records end with `last` at offset `end`, in a file of `size` bytes.
-    pub fn set_end(&mut self, last: Option<Zxid>, end: u64, size: u64) {
-        (self.last, self.end) = (last, Some(end));
-        self.fingerprint.iter_mut().for_each(|known| known.size = size);
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.writer.as_ref().is_some_and(|file| file.strong_count() > 0)
-    }
-
-    /// Returns whether a snapshot at this zxid has everything that the log will ever hold.
-    pub fn is_covered_by(&self, snapshot: Zxid) -> bool {
-        !self.is_open() && self.last.is_some_and(|last| last <= snapshot)
-    }
-
-    pub(super) fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
-        if let Some(known) = self.identity.filter(|_| self.is_open())
-            && disk.identity(path)?.inode != known.inode
-        {
-            return Ok(false);
-        }
-        self.is_complete(disk, path)
-    }
-
-    /// Returns whether a file, which may be a copy, reaches the last synced record.
-    pub(super) fn is_complete(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
-        let file = disk.open(path, OpenMode::Read)?;
-        // Padding gives an outdated copy the right length, but it has zeros here.
-        let mut last_byte = [0];
-        read_full(&*file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
-        let found = Fingerprint::of_log(&*file)?;
-        let matches = |known: Fingerprint| known.sample == found.sample && known.size <= found.size;
-        Ok(self.fingerprint.is_none_or(matches)
-            && (self.end.is_none() || last_byte == [END_OF_RECORD]))
-    }
-}
 
 /// The snapshot that a start would load.
 #[derive(Clone, Debug)]
@@ -155,7 +64,7 @@ pub(super) fn ancestors(path: &Path) -> impl Iterator<Item = &Path> {
     path.ancestors().map(|it| if it.as_os_str().is_empty() { Path::new(".") } else { it })
 }
 
-/// Everything but the logs, which are in the [`LogIndex`](crate::log_index::LogIndex).
+/// Everything but the logs, which are in the [`LogIndex`](crate::txn_log::index::LogIndex).
 #[derive(Default)]
 pub(crate) struct Inventory {
     pub(super) base: Option<Base>,
@@ -207,7 +116,7 @@ impl Store {
 
         let logs = found().filter(|name| names::is_plain_log(name)).filter_map(names::log_zxid);
         let logs: BTreeSet<Zxid> = logs.collect();
-        let first_needed = crate::recovery::needed_from(logs.iter().copied(), base);
+        let first_needed = names::needed_from(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {
             let last = self.last.filter(|_| at + 1 == logs.len());
             let mut log = KnownLog { first, last, ..KnownLog::default() };

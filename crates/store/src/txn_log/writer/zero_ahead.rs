@@ -9,10 +9,10 @@
 //! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
 
 use super::{TxnLog, lock, padded_size, sync_failure};
+use crate::disk::write_back::{Pace, WriteBack};
 use crate::disk::{DiskRef, FileRef, OpenMode};
-use crate::log_format::FILE_HEADER;
+use crate::format::log::FILE_HEADER;
 use crate::names;
-use crate::write_back::{Pace, WriteBack};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};

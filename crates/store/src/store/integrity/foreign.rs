@@ -3,10 +3,10 @@
 
 use super::inventory::Base;
 use crate::disk::{Entry, Identity};
-use crate::log_bytes::LogFile;
-use crate::log_format::{LogEnd, scan_bytes};
+use crate::format::log::{LogEnd, scan_bytes};
 use crate::names;
 use crate::store::Store;
+use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::Zxid;
 use std::io;
 use std::path::Path;

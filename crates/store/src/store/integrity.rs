@@ -10,13 +10,13 @@ mod inventory;
 mod repair;
 mod verify;
 
-pub(crate) use copy_back::KeptFile;
-pub(crate) use inventory::{Inventory, KnownLog};
+pub(crate) use inventory::Inventory;
 pub use repair::Gap;
 pub use verify::{verify, verify_unopened};
 
 use crate::names;
 use crate::store::Store;
+use crate::txn_log::known::KnownLog;
 use oxkeeper_proto::Zxid;
 use rustix::io::Errno;
 use std::path::PathBuf;

@@ -1,13 +1,13 @@
 //! Truncates the transaction logs and snapshots to a zxid when the leader sends TRUNC
 //! (`truncated-everywhere`).
 
-use crate::adopt::cut_name;
 use crate::disk::OpenMode;
-use crate::log_bytes::LogFile;
-use crate::log_directory::Logs;
-use crate::log_format::scan_bytes;
+use crate::format::log::scan_bytes;
 use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
+use crate::store::adopt::cut_name;
+use crate::txn_log::directory::Logs;
+use crate::txn_log::reader::LogFile;
 use crate::{names, snapshot};
 use oxkeeper_proto::{Mark, Milestone, Zxid, mutant};
 use std::io;

@@ -5,8 +5,9 @@
 //! The index also lists the log files. Removing one between two others could leave a gap that the
 //! zxids do not reveal.
 
-use crate::integrity::{KeptFile, KnownLog};
-use crate::recovery::needed_from;
+use super::known::KnownLog;
+use crate::disk::kept_file::KeptFile;
+use crate::names::needed_from;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;

@@ -1,12 +1,12 @@
 //! Copies the last transaction log in the background while startup loads the snapshot, if
-//! [`crate::repair`] will probably have to rewrite that log. This shortens recovery after a crash.
+//! [`crate::recovery::log_tail`] will probably have to rewrite that log. This shortens recovery after a crash.
 
-use crate::atomic_file::{put_in_place, write_durably};
 use crate::disk::DiskRef;
-use crate::log_bytes::LogFile;
+use crate::disk::atomic_file::{put_in_place, write_durably};
+use crate::format::clean_mark::CleanMark;
 use crate::names;
-use crate::repair::copy_records;
-use crate::txn_log::CleanMark;
+use crate::recovery::log_copy::copy_records;
+use crate::txn_log::reader::LogFile;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -104,8 +104,8 @@ impl Drop for CopyAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log_format::decode_log;
-    use crate::sim_disk::SimDisk;
+    use crate::disk::sim::SimDisk;
+    use crate::format::log::decode_log;
     use crate::txn_log::{LogOptions, TxnLog};
 
     const RECORDS: usize = 5000;
@@ -152,8 +152,13 @@ mod tests {
             end: end as u64,
             last: oxkeeper_proto::Zxid(RECORDS as i64),
         };
-        crate::atomic_file::write_atomically(&disk, logs, names::CLEAN, mark.text().as_bytes())
-            .unwrap();
+        crate::disk::atomic_file::write_atomically(
+            &disk,
+            logs,
+            names::CLEAN,
+            mark.text().as_bytes(),
+        )
+        .unwrap();
         assert!(CopyAhead::begin(&disk, logs).is_none());
         disk.open(&logs.join("log.1388"), crate::disk::OpenMode::Create).unwrap();
         assert!(CopyAhead::begin(&disk, logs).is_none());

@@ -3,18 +3,18 @@
 //! ZooKeeper's epoch files have no checksum, and nothing ties them to the logs beside them. A
 //! changed digit or a restored backup would let a member claim more than it has. So a member also
 //! writes a checksummed [`Record`], which Java ignores, and each start compares the two
-//! ([`crate::standing`]).
+//! ([`crate::recovery::standing`]).
 //!
 //! Each file is replaced atomically, but no two are replaced together. The writes here are ordered
 //! so that after a crash between any two of them the member claims no more than it may.
 
-use crate::atomic_file::{replace, write_atomically};
+use crate::disk::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
-use crate::log_directory::LogDirectory;
-use crate::names;
-use crate::recovery::Corrupt;
-use crate::standing::{EpochNumbers, Judgement, Record, StartFindings, judge};
-use crate::store::Logged;
+use crate::format::epoch_record::{Record, parse_epoch};
+use crate::names::{self, ACCEPTED_EPOCH as ACCEPTED, CURRENT_EPOCH as CURRENT};
+use crate::recovery::standing::{EpochNumbers, Judgement, StartFindings, judge};
+use crate::recovery::{Corrupt, Logged};
+use crate::txn_log::directory::LogDirectory;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::lineage::{Begins, Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
@@ -22,8 +22,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-const ACCEPTED: &str = "acceptedEpoch";
-const CURRENT: &str = "currentEpoch";
 const ACCEPTED_TEMPORARY: &str = "acceptedEpoch.tmp";
 /// Announces an epoch whose transactions are being logged while `currentEpoch` is still lower.
 const CURRENT_TEMPORARY: &str = "currentEpoch.tmp";
@@ -323,12 +321,6 @@ impl EpochFiles {
         Some(self.read_record()?.last_committed?.zxid)
     }
 
-    /// Returns whether a Java member has promised an epoch here since the record was written.
-    pub(crate) fn has_java_promised(&self) -> bool {
-        let accepted = self.read(ACCEPTED).ok().flatten().unwrap_or(0);
-        self.read_record().is_some_and(|record| accepted > record.accepted)
-    }
-
     /// Removes the operator's file `initialize`, if the start has found one.
     fn remove_initialize(&self) -> io::Result<()> {
         let Some(initialize) = &self.initialize else { return Ok(()) };
@@ -621,18 +613,4 @@ impl EpochFiles {
 pub fn begin_as_new_member(disk: &DiskRef, version_directory: &Path) -> io::Result<()> {
     disk.create_directories(version_directory)?;
     EpochFiles::new(disk, version_directory, None).reset()
-}
-
-/// Reads the number in an epoch file: decimal digits, perhaps with a line end.
-fn parse_epoch(bytes: &[u8]) -> Option<i64> {
-    let digits = bytes.strip_suffix(b"\n").unwrap_or(bytes);
-    let is_number = (1..=10).contains(&digits.len())
-        && digits.iter().all(u8::is_ascii_digit)
-        && (digits.len() == 1 || digits[0] != b'0');
-    if !is_number {
-        return None;
-    }
-    // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
-    let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(epoch.into())
 }

@@ -13,15 +13,13 @@
 //! The record is one file that is replaced atomically, and it never claims more than is durable: it
 //! names a log after that log's fsync, and stops naming it before the log is removed.
 
-use crate::atomic_file::write_atomically;
-use crate::disk::{DiskRef, Entry};
-use crate::epochs::EpochFiles;
-use crate::log_bytes::LogFile;
-use crate::log_format::{scan_bytes, time_of};
+use crate::disk::atomic_file::write_atomically;
+use crate::disk::{Directories, DiskRef, Entry};
+use crate::format::epoch_record::{self, parse_epoch};
+use crate::format::log::{scan_bytes, time_of};
+use crate::format::{Corrupt, checksum};
 use crate::names;
-use crate::recovery::Corrupt;
-use crate::standing::checksum;
-use crate::store::Directories;
+use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io;
@@ -234,14 +232,16 @@ impl LogDirectory {
         let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
 
         let directory = self.directories.logs();
-        let epochs = EpochFiles::new(&self.disk, &self.directories.snapshots(), None);
+        let read = |name| self.disk.read(&self.directories.snapshots().join(name)).ok();
+        let epochs = read(names::EPOCHS).and_then(|bytes| epoch_record::Record::parse(&bytes));
         let Some(record) = record else {
-            let reached =
-                epochs.last_committed().filter(|zxid| logs.is_empty() && *zxid > snapshot);
+            let committed = epochs.and_then(|epochs| Some(epochs.last_committed?.zxid));
+            let reached = committed.filter(|zxid| logs.is_empty() && *zxid > snapshot);
             return Ok(reached.map(|reached| Mismatch::Empty { directory, reached }));
         };
         // Java does not keep the record up to date, and its leader may have truncated the logs.
-        if !logs.is_empty() && epochs.has_java_promised() {
+        let accepted = read(names::ACCEPTED_EPOCH).and_then(|bytes| parse_epoch(&bytes));
+        if !logs.is_empty() && epochs.is_some_and(|epochs| accepted > Some(epochs.accepted)) {
             return Ok(None);
         }
         Ok(match record.logs {

@@ -13,14 +13,14 @@
 //! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
 //! removes them only if the new history reaches at least as far (`given-up-is-kept`).
 
-use crate::atomic_file::write_atomically;
 use crate::disk::DiskRef;
-use crate::epochs::begin_as_new_member;
-use crate::log_bytes::LogFile;
-use crate::log_directory::{LogDirectory, Logs};
-use crate::log_format::scan_bytes;
+use crate::disk::atomic_file::write_atomically;
+use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
+use crate::recovery::epochs::begin_as_new_member;
 use crate::store::{Directories, Store};
+use crate::txn_log::directory::{LogDirectory, Logs};
+use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::zxid::Zxid;
 use std::collections::BTreeSet;
 use std::io;

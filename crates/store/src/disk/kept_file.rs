@@ -1,0 +1,70 @@
+//! What a server keeps of a data file: a fingerprint to recognise it, and a descriptor from which
+//! it can be copied back after it was deleted.
+
+use super::atomic_file::replace_with;
+use super::{DiskFile, DiskRef, FileRef, OpenMode, end_of_data, read_full};
+use crate::names;
+use std::path::Path;
+use std::{fmt, io};
+
+const PIECE_BYTES: usize = 1 << 20;
+/// Covers a log up to the end of its first transaction header, or the seals of a snapshot.
+const SAMPLE_BYTES: usize = 60;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    pub size: u64,
+    pub sample: [u8; SAMPLE_BYTES],
+}
+
+impl Fingerprint {
+    pub fn of_log(file: &dyn DiskFile) -> io::Result<Self> {
+        Self::at(file, 0)
+    }
+
+    pub fn of_snapshot(disk: &DiskRef, path: &Path) -> io::Result<Self> {
+        let file = disk.open(path, OpenMode::Read)?;
+        Self::at(&*file, file.size()?.saturating_sub(SAMPLE_BYTES as u64))
+    }
+
+    fn at(file: &dyn DiskFile, offset: u64) -> io::Result<Self> {
+        let mut sample = [0; SAMPLE_BYTES];
+        read_full(file, &mut sample, offset)?;
+        Ok(Self { size: file.size()?, sample })
+    }
+}
+
+/// A read-only descriptor of a file that a start needs.
+#[derive(Clone)]
+pub(crate) struct KeptFile(pub FileRef);
+
+impl fmt::Debug for KeptFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeptFile")
+    }
+}
+
+impl KeptFile {
+    pub fn open(disk: &DiskRef, path: &Path) -> Option<Self> {
+        disk.open(path, OpenMode::Read).ok().map(Self)
+    }
+
+    /// Writes a durable copy, in which everything after `end` is padding.
+    pub fn copy_to(&self, disk: &DiskRef, path: &Path, end: Option<u64>) -> io::Result<()> {
+        let directory = path.parent().unwrap_or(path);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let temporary = directory.join(format!("{}copy-back", names::TEMPORARY_PREFIX));
+        let end = end.map_or_else(|| end_of_data(&*self.0), Ok)?;
+        replace_with(disk, directory, &temporary, &name, |copy| {
+            let mut buffer = vec![0; PIECE_BYTES];
+            for offset in (0..end).step_by(PIECE_BYTES) {
+                let wanted = (end - offset).min(PIECE_BYTES as u64) as usize;
+                let length = read_full(&*self.0, &mut buffer[..wanted], offset)?;
+                copy.write_all_at(&buffer[..length], offset)?;
+            }
+            copy.set_size(self.0.size()?)
+        })?;
+        log::warn!("Restored the removed file {} from an open file descriptor", path.display());
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! The machine's file system.
+
+use super::{
+    Disk, DiskFile, DiskRef, Entry, FileRef, Identity, Lock, OpenMode, is_no_space, release,
+};
+use crate::names;
+use rustix::io::Errno;
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::sync::{Arc, Once};
+use std::{fs, io};
+
+/// The machine's disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RealDisk;
+
+impl RealDisk {
+    /// Returns a shared reference to it.
+    pub fn shared() -> DiskRef {
+        Arc::new(Self)
+    }
+}
+
+impl Disk for RealDisk {
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            // Follows links: an operator may have moved logs to another disk.
+            let metadata = match fs::metadata(entry.path()) {
+                Ok(metadata) => metadata,
+                // The file was removed since the listing, or a link leads nowhere. The latter is
+                // logged for logs and snapshots.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound
+                        && !(entry.path().is_symlink() && is_history(&entry)) =>
+                {
+                    continue;
+                }
+                Err(error) => {
+                    return Err(io::Error::new(
+                        error.kind(),
+                        format!("{}: {error}", entry.path().display()),
+                    ));
+                }
+            };
+            if let (true, Ok(name)) = (metadata.is_file(), entry.file_name().into_string()) {
+                entries.push(Entry { name, size: metadata.len(), stored: metadata.blocks() * 512 });
+            }
+        }
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        path.try_exists()
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Identity> {
+        let file = fs::metadata(path)?;
+        Ok(Identity { device: file.dev(), inode: file.ino(), created: file.created().ok() })
+    }
+
+    fn create_directories(&self, directory: &Path) -> io::Result<()> {
+        fs::create_dir_all(directory)
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
+        let mut options = fs::OpenOptions::new();
+        match mode {
+            OpenMode::Read => options.read(true),
+            OpenMode::ReadWrite => options.read(true).write(true),
+            OpenMode::Create => options.read(true).write(true).create(true).truncate(true),
+        };
+        Ok(Arc::new(RealFile(options.open(path)?, mode)))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        // Opened before it is removed, so that its space can be freed in steps.
+        let file = fs::OpenOptions::new().write(true).open(path).ok();
+        fs::remove_file(path)?;
+        if let Some(file) = file {
+            release::release(file);
+        }
+        Ok(())
+    }
+
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        match fs::File::open(directory) {
+            // A directory may be searched and written without the permission to read it.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                warn_of_directory(directory, &error);
+                Ok(())
+            }
+            opened => check_directory_fsync(directory, opened?.sync_all()),
+        }
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
+        let file =
+            fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
+        let file = match file {
+            Err(error) if is_no_space(&error) => return Ok(Some(Lock::unavailable(path, &error))),
+            file => file?,
+        };
+        match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Some(Lock::new(file))),
+            Err(Errno::WOULDBLOCK) => Ok(None),
+            // NFS without its lock service, for instance.
+            Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
+        }
+    }
+}
+
+/// Returns whether a file system or a sandbox does not offer a call at all. Each has its own way to
+/// say so. An error of the device is not among them.
+fn is_unsupported(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM | Errno::BADF)
+    )
+}
+
+/// Judges the result of a directory's fsync, which some file systems lack (shared folders of
+/// virtual machines, FUSE). There a name is as durable as that system makes it, also for Java.
+fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
+        Err(error) if is_unsupported(&error) => {
+            warn_of_directory(directory, &error);
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
+fn warn_of_directory(directory: &Path, error: &io::Error) {
+    static TOLD: Once = Once::new();
+    TOLD.call_once(|| {
+        log::warn!(
+            "Directory fsync is not supported by the file system of {} ({error}): the newest files \
+             may be lost in a power failure",
+            directory.display()
+        );
+    });
+}
+
+fn is_history(entry: &fs::DirEntry) -> bool {
+    let name = entry.file_name();
+    let name = name.to_string_lossy();
+    names::log_zxid(&name).is_some() || names::snapshot_zxid(&name).is_some()
+}
+
+struct RealFile(fs::File, OpenMode);
+
+impl DiskFile for RealFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_all_at(bytes, offset)
+    }
+
+    fn set_size(&self, size: u64) -> io::Result<()> {
+        match self.0.set_len(size) {
+            // Java extends a log by writing its last byte.
+            Err(error) if is_unsupported(&error) && size > self.size()? => {
+                self.0.write_all_at(&[0], size - 1)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        static TOLD: Once = Once::new();
+        match self.0.sync_data() {
+            // Some file systems sync only what is open for writing. Java syncs nothing else.
+            Err(error) if self.1 == OpenMode::Read && is_unsupported(&error) => {
+                TOLD.call_once(|| {
+                    log::warn!(
+                        "The file system cannot fsync files opened read-only ({error}): a power \
+                         failure soon after startup may lose data that the previous server process \
+                         had not fsynced"
+                    );
+                });
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn write_back(&self, range: Range<u64>, waits: bool) -> io::Result<()> {
+        match oxkeeper_kernel::files::write_back(&self.0, range, waits) {
+            Err(error) if is_unsupported(&error) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    fn reports_errors_per_handle(&self) -> bool {
+        oxkeeper_kernel::files::reports_errors_per_handle()
+    }
+
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        Ok(oxkeeper_kernel::files::next_data(&self.0, offset))
+    }
+
+    fn evict(&self) -> io::Result<()> {
+        oxkeeper_kernel::files::evict(&self.0, None)
+    }
+
+    fn evict_before(&self, end: u64) -> io::Result<()> {
+        // No length means the whole file.
+        let Some(length) = NonZeroU64::new(end) else { return Ok(()) };
+        // Advice that is refused costs only speed.
+        let _ = oxkeeper_kernel::files::evict(&self.0, Some(length));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_file_that_has_grown_large_is_not_read() {
+        let (disk, path) = (crate::disk::sim::SimDisk::new(), Path::new("/data/acceptedEpoch"));
+        disk.put(path, b"7");
+        assert_eq!(disk.read(path).unwrap(), b"7");
+        disk.open(path, OpenMode::ReadWrite).unwrap().set_size(1 << 40).unwrap();
+        assert_eq!(disk.read(path).unwrap_err().kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn only_a_directory_that_cannot_be_fsynced_at_all_is_overlooked() {
+        let says =
+            |errno: rustix::io::Errno| check_directory_fsync(Path::new("/data"), Err(errno.into()));
+        for errno in [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::PERM, Errno::BADF] {
+            assert!(says(errno).is_ok(), "{errno}");
+        }
+        for errno in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC, rustix::io::Errno::ACCESS] {
+            assert_eq!(says(errno).unwrap_err().raw_os_error(), Some(errno.raw_os_error()));
+        }
+    }
+}

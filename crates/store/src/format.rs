@@ -1,0 +1,22 @@
+//! The file formats, as functions of bytes.
+
+pub(crate) mod clean_mark;
+pub mod epoch_record;
+pub mod log;
+pub mod log_bytes;
+pub mod snapshot;
+
+/// A corrupt history, and what its owner can do.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason} {remedy}")]
+pub struct Corrupt {
+    /// The damage, with file, offset and zxid.
+    pub reason: String,
+    /// The remedy.
+    pub remedy: String,
+}
+
+/// Returns the last line of a checksummed text file.
+pub(crate) fn checksum(text: &str) -> String {
+    format!("{:08x}", simd_adler32::adler32(&text.as_bytes()))
+}

@@ -1,0 +1,32 @@
+//! `oxkeeper.clean`, the marker of a cleanly closed transaction log.
+
+use crate::disk::DiskRef;
+use crate::names;
+use oxkeeper_proto::Zxid;
+use std::path::Path;
+
+/// The mark of a server that has closed its log. It names the log and its end, so that it no longer
+/// counts when another program has written since.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CleanMark {
+    pub(crate) log: String,
+    pub(crate) end: u64,
+    pub(crate) last: Zxid,
+}
+
+impl CleanMark {
+    pub(crate) fn text(&self) -> String {
+        format!("{} {} {:x}\n", self.log, self.end, self.last)
+    }
+
+    pub(crate) fn read(disk: &DiskRef, directory: &Path) -> Option<Self> {
+        let text = String::from_utf8(disk.read(&directory.join(names::CLEAN)).ok()?).ok()?;
+        let mut words = text.strip_suffix('\n')?.split(' ');
+        let mark = Self {
+            log: words.next()?.to_owned(),
+            end: words.next()?.parse().ok()?,
+            last: Zxid(i64::from_str_radix(words.next()?, 16).ok()?),
+        };
+        words.next().is_none().then_some(mark)
+    }
+}

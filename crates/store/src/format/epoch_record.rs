@@ -1,0 +1,121 @@
+//! The formats of `oxkeeper.epochs`, `acceptedEpoch` and `currentEpoch`.
+
+use super::checksum;
+use oxkeeper_proto::lineage::{Begins, Mark, Milestone};
+use oxkeeper_proto::zxid::Zxid;
+use std::fmt::Write;
+
+/// What a member has written down about its own history: the content of `oxkeeper.epochs`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    /// The member's server id; `None` if it was not known.
+    pub server: Option<i64>,
+    /// The highest promised epoch.
+    pub accepted: i64,
+    /// The epoch of its history.
+    pub current: i64,
+    /// The epoch that was about to be written to `currentEpoch`; otherwise the same as `current`.
+    pub next: i64,
+    /// These files have neither caught up with a leader nor led, or a standalone server has used
+    /// them since.
+    pub is_new: bool,
+    /// The last transaction that is known to be committed and is durable here. Its key in the file
+    /// is `held`.
+    pub last_committed: Option<Milestone>,
+    /// The first transaction of each epoch.
+    pub begins: Begins,
+    /// First zxid of a log that was removed while the server was running, until a snapshot covers
+    /// it.
+    pub lost_log: Option<Zxid>,
+}
+
+/// The first line of format 2. A server that knows only format 1 ignores such a file, which is
+/// safe.
+const TITLE: &str = "oxkeeper.epochs 2";
+
+impl Record {
+    /// Reads a record; `None` if it is corrupt. Format 1 has one line: the epochs and a checksum.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
+        let (body, sum) = text.rsplit_once([' ', '\n'])?;
+        if sum != checksum(body) {
+            return None;
+        }
+        let Some(lines) = body.strip_prefix(TITLE) else {
+            let mut numbers = body.split(' ').map(|number| number.parse().ok());
+            let (accepted, current) = (numbers.next()??, numbers.next()??);
+            let next = numbers.next().unwrap_or(Some(current))?;
+            return Some(Self { accepted, current, next, ..Self::default() });
+        };
+        let mut record = Self::default();
+        let mut begins = Vec::new();
+        for line in lines.lines().filter(|line| !line.is_empty()) {
+            let (key, value) = line.split_once(' ')?;
+            match key {
+                "server" => record.server = Some(value.parse().ok()?),
+                "accepted" => record.accepted = value.parse().ok()?,
+                "current" => record.current = value.parse().ok()?,
+                "next" => record.next = value.parse().ok()?,
+                "standing" => record.is_new = value == "new",
+                "held" => record.last_committed = Some(parse_milestone(value)?),
+                "lost" => record.lost_log = Some(Zxid(i64::from_str_radix(value, 16).ok()?)),
+                "begin" => begins.push(parse_milestone(value)?),
+                // Written by a later version.
+                _ => {}
+            }
+        }
+        record.begins = Begins::new(begins);
+        Some(record)
+    }
+
+    /// Returns the text of the file.
+    pub fn to_text(&self) -> String {
+        let mut text = TITLE.to_owned();
+        let mut line =
+            |key: &str, value: String| write!(text, "\n{key} {value}").expect("a string takes all");
+        if let Some(server) = self.server {
+            line("server", server.to_string());
+        }
+        line("accepted", self.accepted.to_string());
+        line("current", self.current.to_string());
+        line("next", self.next.to_string());
+        line("standing", if self.is_new { "new" } else { "whole" }.to_owned());
+        let milestone = |at: &Milestone| format!("{:x} {:016x}", at.zxid, at.mark.0);
+        if let Some(last_committed) = &self.last_committed {
+            line("held", milestone(last_committed));
+        }
+        if let Some(log) = self.lost_log {
+            line("lost", format!("{log:x}"));
+        }
+        for begin in self.begins.list() {
+            line("begin", milestone(begin));
+        }
+        let sum = checksum(&text);
+        text.push('\n');
+        text.push_str(&sum);
+        text.push('\n');
+        text
+    }
+}
+
+fn parse_milestone(text: &str) -> Option<Milestone> {
+    let (zxid, mark) = text.split_once(' ')?;
+    Some(Milestone {
+        zxid: Zxid(i64::from_str_radix(zxid, 16).ok()?),
+        mark: Mark(u64::from_str_radix(mark, 16).ok()?),
+    })
+}
+
+/// Reads the number in an epoch file: decimal digits, perhaps with a line end.
+pub(crate) fn parse_epoch(bytes: &[u8]) -> Option<i64> {
+    let digits = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+    let is_number = (1..=10).contains(&digits.len())
+        && digits.iter().all(u8::is_ascii_digit)
+        && (digits.len() == 1 || digits[0] != b'0');
+    if !is_number {
+        return None;
+    }
+    // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
+    let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(epoch.into())
+}

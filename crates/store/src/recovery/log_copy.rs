@@ -1,0 +1,94 @@
+//! Copies the records of a transaction log to another file.
+
+use super::Tail;
+use crate::disk::DiskFile;
+use crate::format::log::{END_OF_RECORD, FILE_HEADER, known_record_at};
+use crate::format::log_bytes::LogBytes as _;
+use crate::txn_log::reader::LogFile;
+use std::io;
+
+/// A log is copied in pieces of this length, each fsynced by itself, since other processes use the
+/// disk, too.
+const COPIED_BYTES: usize = 8 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// Writes a file from front to back.
+struct Copy<'a> {
+    to: &'a dyn DiskFile,
+    at: u64,
+    buffer: Vec<u8>,
+    dirty_bytes: usize,
+}
+
+impl<'a> Copy<'a> {
+    fn new(to: &'a dyn DiskFile) -> Self {
+        Self { to, at: 0, buffer: Vec::new(), dirty_bytes: 0 }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.buffer.extend_from_slice(bytes);
+        if self.buffer.len() < BUFFER_BYTES { Ok(()) } else { self.flush() }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.dirty_bytes >= COPIED_BYTES {
+            self.to.sync_data()?;
+            self.dirty_bytes = 0;
+        }
+        self.to.write_all_at(&self.buffer, self.at)?;
+        self.at += self.buffer.len() as u64;
+        self.dirty_bytes += self.buffer.len();
+        self.buffer.clear();
+        Ok(())
+    }
+}
+
+pub(super) fn copy(
+    file: &LogFile,
+    range: std::ops::Range<usize>,
+    to: &dyn DiskFile,
+) -> io::Result<()> {
+    let mut copy = Copy::new(to);
+    let mut outcome = Ok(());
+    file.bytes().pass(range, &mut |piece| {
+        outcome = copy.write(piece);
+        outcome.is_ok()
+    })?;
+    outcome.and_then(|()| copy.flush())
+}
+
+/// Copies the good records of the last log and checks each again. The first check read the page
+/// cache, which may have dropped those pages since, and the disk may hold something else.
+pub(super) fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Result<()> {
+    let end = copy_records(file, tail.end, to, || true)?;
+    if end < tail.end {
+        return Err(io::Error::other(format!(
+            "{} changed while it was being read, at offset {end}",
+            file.name
+        )));
+    }
+    Ok(())
+}
+
+/// Copies a log up to `until`, or to the first record that is not good, or while `goes_on`. Returns
+/// the end of the last copied record.
+pub(crate) fn copy_records(
+    file: &LogFile,
+    until: usize,
+    to: &dyn DiskFile,
+    goes_on: impl Fn() -> bool,
+) -> io::Result<usize> {
+    let mut bytes = file.bytes();
+    let mut copy = Copy::new(to);
+    copy.write(bytes.get(0..FILE_HEADER.len())?)?;
+    let mut offset = FILE_HEADER.len();
+    while offset < until && goes_on() {
+        let Some(record) = known_record_at(&mut bytes, offset)? else { break };
+        let end = record.end();
+        copy.write(&bytes.get(offset..end)?[..end - offset - 1])?;
+        copy.write(&[END_OF_RECORD])?;
+        offset = end;
+    }
+    copy.flush()?;
+    Ok(offset)
+}

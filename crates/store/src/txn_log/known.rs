@@ -1,0 +1,74 @@
+//! What this process knows of a log that it has written or loaded.
+
+use crate::disk::kept_file::{Fingerprint, KeptFile};
+use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, read_full};
+use crate::format::log::END_OF_RECORD;
+use oxkeeper_proto::Zxid;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+/// A log of the history. Of old logs only the name is known.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KnownLog {
+    /// The zxid in its name.
+    pub first: Zxid,
+    /// Its last synced transaction.
+    pub last: Option<Zxid>,
+    /// The offset after that transaction.
+    pub end: Option<u64>,
+    pub identity: Option<Identity>,
+    pub fingerprint: Option<Fingerprint>,
+    pub writer: Option<Weak<dyn DiskFile>>,
+    pub kept: Option<KeptFile>,
+}
+
+impl KnownLog {
+    /// Describes a new log with its first records. It counts as open until `file` is dropped.
+    pub fn created(disk: &DiskRef, path: &Path, first: Zxid, file: &FileRef) -> Self {
+        Self {
+            first,
+            identity: disk.identity(path).ok(),
+            fingerprint: Fingerprint::of_log(&**file).ok(),
+            writer: Some(Arc::downgrade(file)),
+            kept: KeptFile::open(disk, path),
+            ..Self::default()
+        }
+    }
+
+    /// Notes that the records end with `last` at offset `end`, in a file of `size` bytes.
+    pub fn set_end(&mut self, last: Option<Zxid>, end: u64, size: u64) {
+        (self.last, self.end) = (last, Some(end));
+        self.fingerprint.iter_mut().for_each(|known| known.size = size);
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.writer.as_ref().is_some_and(|file| file.strong_count() > 0)
+    }
+
+    /// Returns whether a snapshot at this zxid has everything that the log will ever hold.
+    pub fn is_covered_by(&self, snapshot: Zxid) -> bool {
+        !self.is_open() && self.last.is_some_and(|last| last <= snapshot)
+    }
+
+    pub fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
+        if let Some(known) = self.identity.filter(|_| self.is_open())
+            && disk.identity(path)?.inode != known.inode
+        {
+            return Ok(false);
+        }
+        self.is_complete(disk, path)
+    }
+
+    /// Returns whether a file, which may be a copy, reaches the last synced record.
+    pub fn is_complete(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
+        let file = disk.open(path, OpenMode::Read)?;
+        // Padding gives an outdated copy the right length, but it has zeros here.
+        let mut last_byte = [0];
+        read_full(&*file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
+        let found = Fingerprint::of_log(&*file)?;
+        let matches = |known: Fingerprint| known.sample == found.sample && known.size <= found.size;
+        Ok(self.fingerprint.is_none_or(matches)
+            && (self.end.is_none() || last_byte == [END_OF_RECORD]))
+    }
+}

@@ -1,0 +1,713 @@
+//! Appending to the transaction log.
+//!
+//! The logging thread owns a [`TxnLog`]. It appends batches and fsyncs them, and only the return of
+//! [`TxnLog::sync`] proves that they are durable. After an error that leaves this in doubt nothing
+//! more is written.
+//!
+//! A helper thread prepares the space that the log writes into ([`ZeroAhead`]).
+
+mod zero_ahead;
+
+pub use zero_ahead::ZeroAhead;
+
+use super::known::KnownLog;
+use crate::disk::atomic_file::write_atomically;
+use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_no_space};
+use crate::format::clean_mark::CleanMark;
+use crate::format::log::{
+    FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
+};
+use crate::names;
+use crate::txn_log::directory::{LogDirectory, Logs};
+use crate::txn_log::index::{LogIndex, Waypoint};
+use oxkeeper_base::unpoisoned;
+use oxkeeper_proto::zxid::Zxid;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+use zero_ahead::{Frontier, Next};
+
+/// Zeros written into a new file together with its first records.
+const FIRST_CHUNK_BYTES: u64 = 64 << 10;
+/// The number of batches in the moving average of the backlog.
+const AVERAGED_BATCHES: u64 = 16;
+
+/// The options of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogOptions {
+    /// `preAllocSize` in bytes; 0 or less for no padding.
+    pub pre_alloc_bytes: i64,
+    /// `txnLogSizeLimitInKb` in bytes: a file that is longer after an fsync, padding included, is
+    /// followed by another.
+    pub size_limit_bytes: Option<u64>,
+    /// `forceSync`: whether [`TxnLog::sync`] fsyncs at all.
+    pub force_sync: bool,
+    /// The size of the reserve file, which is removed when the disk is full; 0 for none.
+    pub reserve_bytes: u64,
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        Self {
+            pre_alloc_bytes: 64 << 20,
+            size_limit_bytes: None,
+            force_sync: true,
+            reserve_bytes: 4 << 20,
+        }
+    }
+}
+
+/// The reason why a batch was not appended.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AppendError {
+    /// The disk is full. Nothing of the batch is in the log, what was appended before is intact,
+    /// and the batch may be tried again.
+    #[error("no space left for the transaction log")]
+    NoSpace,
+    /// The log is in doubt. The process must end without writing anything more.
+    #[error("{0}")]
+    Fatal(String),
+}
+
+/// The reason why an fsync has failed. The process must end without writing anything more: a second
+/// fsync would succeed and prove nothing, since the system has forgotten the pages that it could
+/// not write.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct SyncError(pub String);
+
+impl From<SyncError> for AppendError {
+    fn from(error: SyncError) -> Self {
+        Self::Fatal(error.0)
+    }
+}
+
+/// The result of an fsync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Synced {
+    /// The last durable zxid (without `force_sync`: the last one given to the system).
+    pub through: Option<Zxid>,
+    /// The length of the file, padding included.
+    pub file_bytes: u64,
+}
+
+impl Synced {
+    /// Returns Java's warning about a slow fsync, which tools search for, if this one took longer
+    /// than the threshold.
+    pub fn warning(
+        &self,
+        thread_name: &str,
+        elapsed: Duration,
+        threshold_ms: i64,
+    ) -> Option<String> {
+        let elapsed_ms = elapsed.as_millis();
+        let is_slow =
+            i128::try_from(elapsed_ms).is_ok_and(|elapsed| elapsed > i128::from(threshold_ms));
+        is_slow.then(|| {
+            format!(
+                "fsync-ing the write ahead log in {thread_name} took {elapsed_ms}ms which will \
+                 adversely effect operation latency.File size is {} bytes. See the ZooKeeper \
+                 troubleshooting guide",
+                self.file_bytes
+            )
+        })
+    }
+}
+
+/// Returns the length that Java gives to a padded log before it writes at `position`.
+pub fn padded_size(position: u64, size: u64, pre_alloc_bytes: i64) -> u64 {
+    let Ok(step @ 1..) = u64::try_from(pre_alloc_bytes) else { return size };
+    if position + 4096 < size {
+        size
+    } else if position > size {
+        let size = position + step;
+        size - size % step
+    } else {
+        size + step
+    }
+}
+
+/// The transaction log of a server.
+pub struct TxnLog {
+    disk: DiskRef,
+    directory: PathBuf,
+    options: LogOptions,
+    current: Option<Current>,
+    /// The last zxid, appended or found at the start.
+    last: Option<Zxid>,
+    /// The last durable zxid.
+    last_durable: Option<Zxid>,
+    earlier_bytes: u64,
+    buffer: Vec<u8>,
+    /// Why the log is in doubt. The helper thread sets it, too.
+    failed: Arc<OnceLock<String>>,
+    has_reserve: bool,
+    index: LogIndex,
+    /// The prefix of its file names, which only a staged history has.
+    prefix: &'static str,
+    next: Arc<Mutex<Next>>,
+    /// Moving average of the bytes of a batch behind its first record. They have queued up during
+    /// the fsync before.
+    backlog_bytes: u64,
+    /// The record in the data directory, if that is another one.
+    log_directory: Option<LogDirectory>,
+    /// The first zxid of the file that this log has put into that record.
+    recorded: Option<Zxid>,
+}
+
+struct Current {
+    file: FileRef,
+    path: PathBuf,
+    /// The zxid in its name.
+    first: Zxid,
+    /// The last record in the index.
+    indexed_offset: u64,
+    /// The offset of the next record.
+    position: u64,
+    durable_position: u64,
+    /// The number of records before `position`.
+    records: u64,
+    /// The length of the file.
+    size: u64,
+    frontier: Arc<Mutex<Frontier>>,
+    /// Before this position [`TxnLog::prepare_ahead`] has nothing to do.
+    prepared_until: u64,
+    /// The records before this position have been dropped from the page cache.
+    evicted_until: u64,
+    /// Whether the directory entry of the file is durable.
+    is_named: bool,
+    /// Whether the next [`TxnLog::sync`] is to put the file into the data directory's record.
+    is_to_be_recorded: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    unpoisoned(mutex.lock())
+}
+
+impl TxnLog {
+    /// Returns a log that continues behind `last` in `directory` (`version-2`). Like Java, it never
+    /// continues an existing file, and makes a new one with the first append. `earlier_bytes` is
+    /// the length of the existing ones.
+    pub fn new(
+        disk: &DiskRef,
+        directory: &Path,
+        options: LogOptions,
+        last: Option<Zxid>,
+        earlier_bytes: u64,
+    ) -> Self {
+        Self {
+            disk: disk.clone(),
+            directory: directory.to_owned(),
+            options,
+            current: None,
+            last,
+            last_durable: last,
+            earlier_bytes,
+            buffer: Vec::new(),
+            failed: Arc::default(),
+            has_reserve: false,
+            index: LogIndex::default(),
+            prefix: "",
+            next: Arc::default(),
+            backlog_bytes: 0,
+            log_directory: None,
+            recorded: None,
+        }
+    }
+
+    /// Notes the offsets of some records in this index.
+    pub(crate) fn indexed(self, index: LogIndex) -> Self {
+        Self { index, ..self }
+    }
+
+    /// Keeps this record up to date.
+    pub(crate) fn recorded_in(self, log_directory: LogDirectory) -> Self {
+        Self { log_directory: log_directory.is_separate().then_some(log_directory), ..self }
+    }
+
+    /// Makes this the log of a staged history.
+    pub(crate) fn staged(self) -> Self {
+        Self { prefix: names::STAGED_PREFIX, ..self }
+    }
+
+    /// Appends transactions (header, body, digest; in order of their zxids), usually with one
+    /// write. They are durable when [`TxnLog::sync`] has returned. Fsyncs by itself when more than
+    /// [`MAX_BATCH_BYTES`] are not durable.
+    ///
+    /// # Panics
+    /// If a payload is shorter than a transaction header.
+    pub fn append<P: AsRef<[u8]>>(&mut self, payloads: &[P]) -> Result<(), AppendError> {
+        self.check()?;
+        let Some(first) = payloads.first() else { return Ok(()) };
+        let first = zxid_of(first.as_ref()).expect("a transaction has a header");
+        let bytes: usize =
+            payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
+        let dirty_bytes =
+            self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
+        // Recovery accepts lost sectors only in the last `MAX_BATCH_BYTES` of a log. With more
+        // than that in flight, a power cut could leave something that looks like damage.
+        if dirty_bytes > 0 && dirty_bytes + bytes as u64 > MAX_BATCH_BYTES as u64 {
+            self.sync()?;
+        }
+        let mut last = self.last;
+        for payload in payloads {
+            let payload = payload.as_ref();
+            let zxid = zxid_of(payload).expect("a transaction has a header");
+            if last.is_some_and(|last| zxid <= last) {
+                log::warn!(
+                    "Current zxid {zxid:x} is <= {:x} for {}",
+                    last.unwrap_or_default(),
+                    crate::format::log::type_of(payload).unwrap_or_default()
+                );
+            }
+            last = last.max(Some(zxid));
+        }
+        if self.current.is_none() {
+            self.begin_file(first, payloads, bytes as u64)?
+        } else {
+            self.write_on(first, payloads, bytes as u64)?
+        }
+        self.last = last;
+        let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
+        self.backlog_bytes =
+            (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
+        // The buffer of an unusually long record is given back.
+        self.buffer.clear();
+        self.buffer.shrink_to(PIECE_BYTES);
+        Ok(())
+    }
+
+    /// Begins a new file with these records.
+    fn begin_file<P: AsRef<[u8]>>(
+        &mut self,
+        first: Zxid,
+        payloads: &[P],
+        bytes: u64,
+    ) -> Result<(), AppendError> {
+        let path = self.directory.join(format!("{}{}", self.prefix, names::log_name(first)));
+        let records_end = FILE_HEADER.len() as u64 + bytes;
+        // Like Java, computes the padding with the header in place.
+        let mut size = padded_size(
+            FILE_HEADER.len() as u64,
+            FILE_HEADER.len() as u64,
+            self.options.pre_alloc_bytes,
+        );
+        let mut filled = if size > records_end {
+            size.min(records_end.next_multiple_of(FIRST_CHUNK_BYTES))
+        } else {
+            records_end
+        };
+        self.index.announce(first);
+        let prepared = self.take_next(&path, size, records_end);
+        let (disk, buffer, force_sync) = (&self.disk, &mut self.buffer, self.options.force_sync);
+        let make = || -> io::Result<FileRef> {
+            let is_new = prepared.is_none();
+            let file = match prepared {
+                Some((file, zeroed)) => {
+                    filled = zeroed;
+                    file
+                }
+                None => disk.open(&path, OpenMode::Create)?,
+            };
+            buffer.clear();
+            buffer.extend_from_slice(&FILE_HEADER);
+            let mut pieces = Pieces { file: &*file, buffer, at: 0, window_start: 0, force_sync };
+            payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
+            if is_new {
+                pieces.buffer.resize((filled - pieces.at) as usize, 0);
+            }
+            pieces.write()?;
+            if is_new && size > filled {
+                file.set_size(size)?;
+            }
+            Ok(file)
+        };
+        match make() {
+            Ok(file) => {
+                log::info!("Creating new log file: {}", names::log_name(first));
+                self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
+                size = size.max(filled);
+                self.current = Some(Current {
+                    file,
+                    path,
+                    first,
+                    indexed_offset: 0,
+                    position: records_end,
+                    durable_position: 0,
+                    records: payloads.len() as u64,
+                    size,
+                    frontier: Arc::new(Mutex::new(Frontier {
+                        written: records_end,
+                        zeroed: filled,
+                        busy: false,
+                    })),
+                    prepared_until: 0,
+                    evicted_until: 0,
+                    is_named: false,
+                    is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
+                });
+                Ok(())
+            }
+            // Some of the records may be in the file. They are refused, and their zxids will be
+            // given out again (`full-disk-withdraws`), so the removal must be durable. Otherwise a
+            // power cut could bring them back as part of the history.
+            Err(error) => match self
+                .disk
+                .remove(&path)
+                .and_then(|()| self.disk.sync_directory(&self.directory))
+            {
+                Err(remove) if remove.kind() != io::ErrorKind::NotFound => Err(self.fail(format!(
+                    "cannot create the transaction log {}: {error}; removing it also failed: \
+                     {remove}",
+                    path.display()
+                ))),
+                _ if is_no_space(&error) => Err(AppendError::NoSpace),
+                _ => Err(self.fail(format!(
+                    "cannot create the transaction log {}: {error}",
+                    path.display()
+                ))),
+            },
+        }
+    }
+
+    /// Writes records behind the last one.
+    fn write_on<P: AsRef<[u8]>>(
+        &mut self,
+        first: Zxid,
+        payloads: &[P],
+        bytes: u64,
+    ) -> Result<(), AppendError> {
+        let current = self.current.as_mut().expect("a file is open");
+        let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
+        let end = current.position + bytes;
+        // Claim the range before writing, so that the helper cannot put zeros over these records.
+        lock(&current.frontier).written = end;
+        let mut write = || -> io::Result<()> {
+            if size > current.size {
+                current.file.set_size(size)?;
+                current.size = size;
+            }
+            self.buffer.clear();
+            let force_sync = self.options.force_sync;
+            let mut pieces = Pieces {
+                file: &*current.file,
+                buffer: &mut self.buffer,
+                at: current.position,
+                window_start: current.position,
+                force_sync,
+            };
+            payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
+            pieces.write()
+        };
+        match write() {
+            Ok(()) => {
+                if LogIndex::is_due(current.indexed_offset, current.position) {
+                    self.index.note(Waypoint {
+                        log: current.first,
+                        zxid: first,
+                        offset: current.position,
+                    });
+                    current.indexed_offset = current.position;
+                }
+                current.position = end;
+                current.records += payloads.len() as u64;
+                current.size = current.size.max(end);
+                Ok(())
+            }
+            Err(error) if is_no_space(&error) => {
+                // Removes the written part of the batch and the space filled ahead, so that the
+                // next attempt begins at the same offset over zeros.
+                let position = current.position;
+                let size = current.size;
+                let mut frontier = lock(&current.frontier);
+                // The cut must be durable. The zxids of these records will be given out again
+                // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
+                let cut = current
+                    .file
+                    .set_size(position)
+                    .and_then(|()| current.file.set_size(size))
+                    .and_then(|()| current.file.sync_data());
+                frontier.written = position;
+                frontier.zeroed = position;
+                current.prepared_until = 0;
+                drop(frontier);
+                match cut {
+                    Ok(()) => Err(AppendError::NoSpace),
+                    Err(cut) => {
+                        let reason = format!(
+                            "cannot write to the transaction log {}: {error}; truncating the \
+                             partial write also failed: {cut}",
+                            current.path.display()
+                        );
+                        Err(self.fail(reason))
+                    }
+                }
+            }
+            Err(error) => {
+                let reason = format!(
+                    "cannot write to the transaction log {}: {error}",
+                    current.path.display()
+                );
+                Err(self.fail(reason))
+            }
+        }
+    }
+
+    /// Makes everything appended durable: the file, and with its first records also its directory
+    /// entry (`first-sync-counts`).
+    pub fn sync(&mut self) -> Result<Synced, SyncError> {
+        self.check()?;
+        let Some(current) = &mut self.current else {
+            return Ok(Synced { through: self.last_durable, file_bytes: 0 });
+        };
+        current.is_to_be_recorded |=
+            self.log_directory.is_some() && self.index.take_record_request();
+        // A file that the record names must survive a power cut, also without `forceSync`.
+        let must_sync = self.options.force_sync || current.is_to_be_recorded;
+        if must_sync && current.durable_position < current.position {
+            // The fsync of a file does not make its name durable. Without the fsync of the
+            // directory a power cut could lose a new log with all its acknowledged records. A
+            // failure of either is final: see `SyncError`.
+            let mut outcome = current.file.sync_data();
+            if outcome.is_ok() && !current.is_named {
+                outcome = self.disk.sync_directory(&self.directory);
+            }
+            if let Err(error) = outcome {
+                let _ = self.failed.set(sync_failure(&current.path, &error));
+            }
+            // An fsync of the helper may have failed meanwhile.
+            if let Some(reason) = self.failed.get() {
+                return Err(SyncError(reason.clone()));
+            }
+            current.is_named = true;
+            // The record comes before the first acknowledgement, so that a start after any crash
+            // knows that there are logs. Later files are not recorded: that would make each roll
+            // wait for the disk of the snapshots.
+            if std::mem::take(&mut current.is_to_be_recorded)
+                && let Some(log_directory) = &self.log_directory
+                && log_directory.advance(Logs::Open(current.first))
+            {
+                self.recorded = Some(current.first);
+            }
+        }
+        debug_assert!(
+            current.is_named || !self.options.force_sync,
+            "first-sync-counts: records count only in a file whose name is durable"
+        );
+        current.durable_position = current.position;
+        self.last_durable = self.last;
+        self.index.set_end(self.last, current.position, current.size);
+        let synced = Synced { through: self.last_durable, file_bytes: current.size };
+        if self.options.size_limit_bytes.is_some_and(|limit| current.size > limit) {
+            self.leave_file();
+        }
+        Ok(synced)
+    }
+
+    /// Fsyncs and ends the current file. The next append begins another.
+    pub fn roll(&mut self) -> Result<Synced, SyncError> {
+        // This file must be durable before the next one exists, or a power cut could leave a hole
+        // between them.
+        let synced = self.sync()?;
+        self.leave_file();
+        Ok(synced)
+    }
+
+    fn leave_file(&mut self) {
+        if let Some(current) = self.current.take() {
+            self.earlier_bytes += current.size;
+        }
+    }
+
+    /// Tries whether so many further bytes can be written, after [`AppendError::NoSpace`].
+    ///
+    /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
+    /// systems report none. Any other error counts as room, so that the next append reports it.
+    pub fn has_room(&mut self, bytes: u64) -> bool {
+        let outcome = match &self.current {
+            // An open file needs no new inode. Zeros behind its records are padding.
+            Some(current) => {
+                let written = write_zeros(&*current.file, current.position, bytes);
+                if current.position + bytes > current.size {
+                    let _ = current.file.set_size(current.size);
+                }
+                written
+            }
+            None => {
+                let path = self.directory.join(names::TRIAL);
+                let file = self.disk.open(&path, OpenMode::Create);
+                let written = file.and_then(|file| write_zeros(&*file, 0, bytes));
+                let _ = self.disk.remove(&path);
+                written
+            }
+        };
+        !outcome.is_err_and(|error| is_no_space(&error))
+    }
+
+    /// Makes the reserve file if there is none. To be called at the start and when there is space
+    /// again. `Ok(false)`: there is not enough space.
+    pub fn hold_reserve(&mut self) -> io::Result<bool> {
+        if self.has_reserve || self.options.reserve_bytes == 0 {
+            return Ok(true);
+        }
+        let path = self.directory.join(names::RESERVE);
+        if self
+            .disk
+            .open(&path, OpenMode::Read)
+            .and_then(|file| file.size())
+            .is_ok_and(|size| size == self.options.reserve_bytes)
+        {
+            self.has_reserve = true;
+            return Ok(true);
+        }
+        let file = self.disk.open(&path, OpenMode::Create);
+        match file.and_then(|file| write_zeros(&*file, 0, self.options.reserve_bytes)) {
+            Ok(()) => self.has_reserve = true,
+            Err(error) => {
+                let _ = self.disk.remove(&path);
+                if !is_no_space(&error) {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(self.has_reserve)
+    }
+
+    /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns
+    /// whether there was one.
+    pub fn release_reserve(&mut self) -> io::Result<bool> {
+        if !std::mem::take(&mut self.has_reserve) {
+            return Ok(false);
+        }
+        self.disk.remove(&self.directory.join(names::RESERVE))?;
+        Ok(true)
+    }
+
+    /// Fsyncs, and leaves a mark that the log was closed, so that the next start trusts its end.
+    pub fn close(mut self) -> Result<(), SyncError> {
+        // The records come before the mark. A start does not rewrite a log that has the mark, so
+        // after a crash in the other order it would trust records that are only in the page cache.
+        // Without the mark, the next start is merely slower.
+        self.sync()?;
+        if matches!(*lock(&self.next), Next::Ready { .. }) {
+            // Otherwise the next start removes it.
+            let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
+        }
+        if let (Some(log_directory), Some(newest), Some(end)) =
+            (&self.log_directory, self.recorded, self.last)
+        {
+            log_directory.advance(Logs::Closed { newest, end });
+        }
+        if let (Some(current), Some(last), true) =
+            (&self.current, self.last_durable, self.options.force_sync)
+        {
+            let name = current.path.file_name().unwrap_or_default().to_string_lossy();
+            let mark = CleanMark { log: name.into_owned(), end: current.position, last };
+            if let Err(error) =
+                write_atomically(&self.disk, &self.directory, names::CLEAN, mark.text().as_bytes())
+            {
+                log::warn!(
+                    "Cannot write the clean shutdown marker for the transaction log: {error}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The length of the current file, padding included (0 without one).
+    pub fn current_bytes(&self) -> u64 {
+        self.current.as_ref().map_or(0, |current| current.size)
+    }
+
+    /// The length of all logs, padding included.
+    pub fn total_bytes(&self) -> u64 {
+        self.earlier_bytes + self.current_bytes()
+    }
+
+    /// The last zxid, appended or found at the start.
+    pub fn last_appended(&self) -> Option<Zxid> {
+        self.last
+    }
+
+    /// Whether everything appended is durable (without `force_sync`: was given to the system).
+    pub fn is_durable(&self) -> bool {
+        self.last_durable == self.last
+    }
+
+    fn check(&self) -> Result<(), SyncError> {
+        match self.failed.get() {
+            Some(reason) => Err(SyncError(reason.clone())),
+            None => Ok(()),
+        }
+    }
+
+    fn fail(&mut self, reason: String) -> AppendError {
+        AppendError::Fatal(self.failed.get_or_init(|| reason).clone())
+    }
+}
+
+fn sync_failure(path: &Path, error: &io::Error) -> String {
+    format!("cannot fsync the transaction log {}: {error}", path.display())
+}
+
+fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
+    let zeros = vec![0; PIECE_BYTES];
+    (0..bytes).step_by(PIECE_BYTES).try_for_each(|done| {
+        file.write_all_at(&zeros[..PIECE_BYTES.min((bytes - done) as usize)], offset + done)
+    })
+}
+
+/// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
+/// [`MAX_BATCH_BYTES`].
+struct Pieces<'a> {
+    file: &'a dyn DiskFile,
+    /// The bytes that are not written yet.
+    buffer: &'a mut Vec<u8>,
+    /// Their offset in the file.
+    at: u64,
+    /// The offset of the first record of this batch that is not wholly durable.
+    window_start: u64,
+    force_sync: bool,
+}
+
+impl Pieces<'_> {
+    fn record(&mut self, payload: &[u8]) -> io::Result<()> {
+        let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
+        let exceeds_window = self.exceeds_window(length);
+        if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
+            self.write()?;
+            if exceeds_window {
+                self.sync()?;
+                self.window_start = self.at;
+            }
+        }
+        write_record(self.buffer, payload);
+        Ok(())
+    }
+
+    fn exceeds_window(&self, buffered: usize) -> bool {
+        self.at + buffered as u64 - self.window_start > MAX_BATCH_BYTES as u64
+    }
+
+    /// A single record may be longer than the window.
+    fn write(&mut self) -> io::Result<()> {
+        let buffer = std::mem::take(self.buffer);
+        let is_oversized = self.exceeds_window(buffer.len());
+        for (nth, piece) in buffer.chunks(PIECE_BYTES).enumerate() {
+            if nth > 0 && is_oversized {
+                self.sync()?;
+            }
+            self.file.write_all_at(piece, self.at)?;
+            self.at += piece.len() as u64;
+        }
+        *self.buffer = buffer;
+        self.buffer.clear();
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        // The kind is hidden because ENOSPC from an fsync is final too, unlike that from a write.
+        if self.force_sync { self.file.sync_data().map_err(io::Error::other) } else { Ok(()) }
+    }
+}
