@@ -7,6 +7,7 @@ use crate::replay::{place, replay, write_whole};
 use log::{info, warn};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Milestone, Zxid, mutant};
+use oxkeeper_store::disk::is_temporary;
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::{AppendError, LogOptions, OpenError, Store, Synced, TxnLog};
 use oxkeeper_tree::{Tree, TreeOptions};
@@ -54,6 +55,9 @@ pub enum StepOutcome {
     /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old
     /// history counts, and nothing is carried out before [`DiskStep::AbandonSnapshot`].
     SnapshotRefused(String),
+    /// An epoch file cannot be written until an operator frees space or corrects permissions.
+    /// Repeat this step before any later one.
+    Blocked(io::Error),
 }
 
 /// The files of a member.
@@ -137,22 +141,14 @@ impl Ledger {
         }
         match step {
             DiskStep::SaveAccepted(epoch) => {
-                self.store()
-                    .epochs()
-                    .set_accepted(epoch)
-                    .map_err(|e| LedgerError::new(format!("cannot write acceptedEpoch: {e}")))?;
-                Ok(StepOutcome::Unchanged)
+                epoch_outcome("acceptedEpoch", self.store().epochs().set_accepted(epoch))
             }
             DiskStep::AnnounceEpoch(epoch) => {
                 // The first transaction of a later epoch follows. Any epoch may follow any zxid, so
                 // if it were logged behind a removed log, a start after a crash would not see that
                 // the end of the earlier epoch is missing, and would serve a history with a hole.
                 self.check_logs()?;
-                self.store()
-                    .epochs()
-                    .announce_current(epoch)
-                    .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
-                Ok(StepOutcome::Unchanged)
+                epoch_outcome("currentEpoch.tmp", self.store().epochs().announce_current(epoch))
             }
             DiskStep::CommitEpoch(epoch) => self.commit_epoch(epoch),
             DiskStep::Truncate(to) => self.truncate(to, applied),
@@ -175,15 +171,15 @@ impl Ledger {
         // The history comes before the epoch. Elections prefer the higher current epoch, so after a
         // crash in the other order this member could win with its old history, and committed
         // transactions would be lost (`epoch-claimed-as-proven`).
-        let adopted = self.adopt()?;
-        if adopted.is_none() {
+        let Some(adopted) = self.adopt()? else {
             self.check_logs()?;
-        }
+            return epoch_outcome("currentEpoch", self.store().epochs().set_current(epoch));
+        };
         self.store()
             .epochs()
             .set_current(epoch)
             .map_err(|e| LedgerError::new(format!("cannot write currentEpoch: {e}")))?;
-        Ok(adopted.map_or(StepOutcome::Unchanged, StepOutcome::Adopted))
+        Ok(StepOutcome::Adopted(adopted))
     }
 
     /// Checks that nobody has removed a log file while the server was running. After a restart the
@@ -389,6 +385,15 @@ impl Ledger {
     }
 }
 
+/// Epoch files are replaced atomically, so a failed write can be repeated.
+fn epoch_outcome(file: &str, written: io::Result<()>) -> Result<StepOutcome, LedgerError> {
+    match written {
+        Ok(()) => Ok(StepOutcome::Unchanged),
+        Err(error) if is_temporary(&error) => Ok(StepOutcome::Blocked(error)),
+        Err(error) => Err(LedgerError::new(format!("cannot write {file}: {error}"))),
+    }
+}
+
 /// The last zxid of a lost history.
 const LOST: Zxid = Zxid(-1);
 
@@ -470,6 +475,55 @@ mod tests {
         .concat()
     }
 
+    #[test]
+    fn a_reopened_log_continues_after_the_last_logged_zxid() {
+        let unknown = Milestone { zxid: Zxid(7), ..Milestone::default() };
+        for steps in [
+            [DiskStep::Truncate(unknown), DiskStep::Resume],
+            [DiskStep::InstallSnapshot(Zxid::ZERO), DiskStep::AbandonSnapshot],
+        ] {
+            let disk: DiskRef = Arc::new(SimDisk::new());
+            let mut ledger = with_one_transaction(&disk);
+            for step in steps {
+                ledger.step(step, None, Zxid::new(1, 1)).expect("there is room");
+            }
+            assert_eq!(ledger.log().last_appended(), Some(Zxid::new(1, 1)), "{steps:?}");
+            ledger.append(&[created(Zxid::new(1, 2))]).expect("it is the successor");
+            ledger.close().expect("syncs");
+            assert_eq!(open(&disk).last_zxid, Zxid::new(1, 2), "{steps:?}");
+        }
+    }
+
+    #[test]
+    fn an_epoch_is_saved_when_a_full_disk_has_space_again() {
+        let sim = SimDisk::new();
+        let disk: DiskRef = Arc::new(sim.clone());
+        let mut ledger = with_one_transaction(&disk);
+        for step in
+            [DiskStep::SaveAccepted(2), DiskStep::AnnounceEpoch(2), DiskStep::CommitEpoch(2)]
+        {
+            sim.set_capacity(Some(sim.used_bytes()));
+            assert!(matches!(ledger.step(step, None, Zxid::ZERO), Ok(StepOutcome::Blocked(_))));
+            sim.set_capacity(None);
+            assert!(matches!(ledger.step(step, None, Zxid::ZERO), Ok(StepOutcome::Unchanged)));
+        }
+        drop(ledger);
+        let epochs = crate::claims(&open(&disk).store, Sid(1), false).expect("valid files");
+        assert_eq!((epochs.accepted, epochs.current), (2, 2));
+    }
+
+    fn with_one_transaction(disk: &DiskRef) -> Ledger {
+        let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
+        let store = open(disk).store;
+        let writer = store.snapshot_writer(Zxid::ZERO, Compression::None).expect("opens");
+        write_whole(&mut Tree::new(options.tree), writer, SnapshotEnd::default()).expect("writes");
+        let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options).expect("lists");
+        ledger.step(DiskStep::SaveAccepted(1), None, Zxid::ZERO).expect("there is room");
+        ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
+        ledger.sync().expect("syncs");
+        ledger
+    }
+
     /// Otherwise a short history would win the next election by its epoch.
     #[test]
     fn no_epoch_is_claimed_for_a_log_that_was_removed() {
@@ -484,12 +538,7 @@ mod tests {
 
     fn assert_refused_after_the_log_was_removed(step: DiskStep) {
         let disk: DiskRef = Arc::new(SimDisk::new());
-        let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
-        let mut ledger =
-            Ledger::new(Arc::new(Mutex::new(open(&disk).store)), options).expect("lists");
-        ledger.step(DiskStep::SaveAccepted(1), None, Zxid::ZERO).expect("there is room");
-        ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
-        ledger.sync().expect("syncs");
+        let mut ledger = with_one_transaction(&disk);
         let directory = std::path::Path::new("/data/version-2");
         let logs: Vec<_> = disk
             .list(directory)

@@ -17,6 +17,7 @@ pub use directories::Directories;
 pub use real::RealDisk;
 pub use release::is_release_queue_full;
 
+use rustix::io::Errno;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -149,6 +150,10 @@ pub trait DiskFile: Send + Sync {
     fn reports_errors_per_handle(&self) -> bool {
         true
     }
+    /// Whether the file is known to have no name any more.
+    fn is_unlinked(&self) -> bool {
+        false
+    }
     /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole
     /// follows.
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
@@ -183,6 +188,26 @@ const DATA_STEP_BYTES: u64 = 1 << 20;
 /// Returns whether an error means that the disk or a quota is full.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether an error is due to permissions, which says nothing about the file.
+pub fn is_denied(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied
+}
+
+/// Returns whether the process lacks descriptors or memory, which says nothing about the file.
+pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
+/// Returns whether creating a file can succeed later, when an operator has removed the cause.
+pub fn is_temporary(error: &io::Error) -> bool {
+    is_no_space(error) || is_denied(error) || is_out_of_resources(error)
+}
+
+/// Returns whether a file or its directory does not exist. NFS has its own error for that.
+pub(crate) fn is_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle)
 }
 
 /// Reads until the buffer is full or the file ends; returns the bytes read.

@@ -68,7 +68,6 @@ pub struct Store {
     read_back: BTreeMap<(String, u64), bool>,
     /// The snapshots that this process has written or started with, by name and length.
     own: BTreeSet<(String, u64)>,
-    last: Option<Zxid>,
     found: StartFindings,
     logged: Logged,
     index: LogIndex,
@@ -193,7 +192,6 @@ impl Store {
             directories: directories.clone(),
             read_back: BTreeMap::new(),
             own: BTreeSet::new(),
-            last: Some(last),
             found: StartFindings {
                 last: last_zxid,
                 is_empty,
@@ -216,6 +214,7 @@ impl Store {
             inventory: Inventory::default(),
             locks,
         };
+        store.index.reset(last);
         places.into_iter().for_each(|place| store.index.note(place));
         store
             .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
@@ -254,8 +253,13 @@ impl Store {
             .filter(|entry| names::log_zxid(&entry.name).is_some())
             .map(|entry| entry.size)
             .sum();
-        let log = TxnLog::new(&self.disk, &logs, options, self.last, earlier);
+        let log = TxnLog::new(&self.disk, &logs, options, self.last_logged(), earlier);
         Ok(log.indexed(self.index.clone()).recorded_in(self.log_directory()))
+    }
+
+    /// Returns the last zxid that was recovered, or logged and synced since.
+    pub fn last_logged(&self) -> Option<Zxid> {
+        self.index.last()
     }
 
     pub(crate) fn log_directory(&self) -> LogDirectory {

@@ -118,6 +118,9 @@ pub enum Input {
     /// has changed, and only barriers are executed before [`crate::DiskStep::Resume`]. The tree
     /// must be rebuilt from the whole log, as at a start.
     TruncateRefused,
+    /// A disk step must wait for an operator. The role ends, and the server takes part in no
+    /// election until the step is done.
+    DiskBlocked,
     /// The tree has another digest than the leader announced with this committed transaction.
     Diverged {
         /// The transaction.

@@ -291,6 +291,7 @@ impl Leading {
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
             | Input::TruncateRefused
+            | Input::DiskBlocked
             | Input::Diverged { .. }
             | Input::Notification { .. }
             | Input::ElectionLink { .. }

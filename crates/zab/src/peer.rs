@@ -171,6 +171,9 @@ impl Peer {
             _ => {}
         }
         let result = match &mut self.state {
+            State::Leading(_) | State::Following(_) if matches!(input, Input::DiskBlocked) => {
+                Err("the data directory is not writable")
+            }
             State::Leading(leading) => leading.handle(now_ms, &mut self.shared, input),
             State::Following(following) => following.handle(now_ms, &mut self.shared, input),
             State::Ending { .. } | State::Pausing { .. } | State::Looking => {

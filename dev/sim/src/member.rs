@@ -614,7 +614,7 @@ impl Member {
     fn write(&mut self, now: Now, entries: Vec<Entry>) -> Result<(), Death> {
         match self.ledger.append(&entries) {
             Ok(()) => {}
-            Err(AppendError::NoSpace) => {
+            Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
                 // The batch is tried again when there is space. Nothing is acknowledged meanwhile.
                 entries
                     .into_iter()
@@ -675,6 +675,11 @@ impl Member {
                 self.events.push(Event::TruncateRefused);
                 self.handle(now, vec![Input::TruncateRefused]);
             }
+            Ok(StepOutcome::Blocked(_)) => {
+                self.work.push_front(Work::Step(step));
+                self.handle(now, vec![Input::DiskBlocked]);
+                return Ok(());
+            }
             Ok(StepOutcome::SnapshotRefused(reason)) => return Err(Death::Log(reason)),
             Err(error) => return Err(Death::Log(error.reason)),
         }
@@ -694,7 +699,7 @@ impl Member {
             if !self.is_serving {
                 return Ok(());
             }
-            self.ledger.log().roll().map_err(|error| Death::Log(error.0))?;
+            self.ledger.log().roll_if_possible().map_err(|error| Death::Log(error.0))?;
             let store = self.store.lock().expect("one thread");
             self.snapshot = Some(Snapshotting::begin(&mut self.tree, &store, random));
             return Ok(());

@@ -182,7 +182,7 @@ impl Process {
         let entries = std::mem::take(&mut self.waiting);
         match self.log.append(&entries) {
             Ok(()) => {}
-            Err(AppendError::NoSpace) => {
+            Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
                 let from = entries[0].zxid;
                 self.events.push(Event::Refused(from));
                 self.handle(
@@ -225,7 +225,7 @@ impl Process {
     /// The reason why the process ends. A failed snapshot is none.
     pub fn snapshot(&mut self, random: &mut Random) -> Result<(), Death> {
         let Some(current) = &mut self.snapshot else {
-            self.log.roll().map_err(|error| Death::Log(error.0))?;
+            self.log.roll_if_possible().map_err(|error| Death::Log(error.0))?;
             self.snapshot = Some(Snapshotting::begin(&mut self.tree, &self.store, random));
             return Ok(());
         };

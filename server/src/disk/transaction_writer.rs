@@ -4,13 +4,14 @@
 //! durable. It also triggers snapshots, and performs the disk operations of a role change, such as
 //! truncation, in order with the appends. No other thread writes the log.
 
-mod gate;
 mod pausing;
 mod rollback;
+mod waiting;
 
 pub use pausing::PausedWriter;
 
 use self::rollback::RollbackSnapshot;
+use self::waiting::{Appended, Stopped};
 use crate::disk::integrity;
 use crate::disk::snapshots::{Begun, SnapshotRequests};
 use crate::dispatch::dispatcher::Dispatcher;
@@ -26,7 +27,6 @@ use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
-use oxkeeper_store::AppendError;
 use oxkeeper_store::txn_log::ZeroAhead;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{ConfigStep, DiskStep};
@@ -35,10 +35,6 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-/// Retry interval while the disk is full.
-const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Free space required before writes resume. With less, the disk would soon be full again.
-const MIN_FREE_BYTES: u64 = 1 << 20;
 /// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
 /// about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
@@ -132,6 +128,18 @@ pub struct TransactionWriter {
 impl TransactionWriter {
     /// Runs until the server stops and all queued transactions are durable and applied.
     pub fn run(mut self) {
+        if self.process_queue().is_err() {
+            warn!(
+                "Shutting down while the disk is not writable: queued transactions are not logged"
+            );
+        }
+        match self.ledger.close() {
+            Ok(()) => info!("Closed the transaction log"),
+            Err(failure) => die(&failure.reason),
+        }
+    }
+
+    fn process_queue(&mut self) -> Result<(), Stopped> {
         let dispatcher = self.dispatcher.clone();
         let mut pace = self.begin_pace();
         let mut work: Vec<LogWork> = Vec::new();
@@ -148,7 +156,7 @@ impl TransactionWriter {
                 dispatcher.log.take(&mut work);
             }
             if work.is_empty() && dispatcher.services.is_stopping() {
-                break;
+                return Ok(());
             }
             let (mut bytes, mut pause) = (0, None);
             for work in work.drain(..) {
@@ -160,12 +168,12 @@ impl TransactionWriter {
                     LogWork::Config(step) => self.store_config(&step),
                     LogWork::Pause(wanted) => pause = Some(wanted),
                     LogWork::Step(step) => {
-                        self.write(&mut entries, &mut pace);
-                        self.step(step);
+                        self.write(&mut entries, &mut pace)?;
+                        self.step(step)?;
                     }
                 }
             }
-            self.write(&mut entries, &mut pace);
+            self.write(&mut entries, &mut pace)?;
             // Released once per batch. While this counter is high, a learner stops reading from its
             // leader.
             if bytes > 0 && dispatcher.links.is_some() {
@@ -178,10 +186,6 @@ impl TransactionWriter {
                 // If the helper is busy, the log extends its file itself, which is slower.
                 let _ = self.zeros.try_send(work);
             }
-        }
-        match self.ledger.close() {
-            Ok(()) => info!("Closed the transaction log"),
-            Err(failure) => die(&failure.reason),
         }
     }
 
@@ -210,14 +214,20 @@ impl TransactionWriter {
     }
 
     /// Appends these transactions, fsyncs once, and reports them as durable.
-    fn write(&mut self, entries: &mut Vec<LogEntry>, pace: &mut SnapshotSchedule) {
+    fn write(
+        &mut self,
+        entries: &mut Vec<LogEntry>,
+        pace: &mut SnapshotSchedule,
+    ) -> Result<(), Stopped> {
         if entries.is_empty() || self.ledger.is_refusing() {
-            return entries.clear();
+            entries.clear();
+            return Ok(());
         }
         let dispatcher = self.dispatcher.clone();
         let taken_us = clock::now_us();
-        if self.append(entries) == Appended::No {
-            return entries.clear();
+        if self.append(entries)? == Appended::Refused {
+            entries.clear();
+            return Ok(());
         }
         let written_us = clock::now_us();
         let (through, synced_us) = self.sync(written_us);
@@ -235,6 +245,7 @@ impl TransactionWriter {
         pace.rollback.note_written(entries[0].zxid);
         entries.clear();
         self.snapshot_if_due(pace);
+        Ok(())
     }
 
     /// Records when these transactions were taken from the queue, written and durable.
@@ -271,49 +282,6 @@ impl TransactionWriter {
         ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {
             self.dispatcher.acks.acknowledged(&self.recorder, ensemble.my_id, through, now.wall_ms);
-        }
-    }
-
-    fn append(&mut self, entries: &[LogEntry]) -> Appended {
-        loop {
-            if !self.pass_gate(entries[0].zxid) {
-                return Appended::No;
-            }
-            match self.ledger.append(entries) {
-                Ok(()) => return Appended::Yes,
-                // A member cannot take back what was proposed. It waits, and acknowledges nothing
-                // meanwhile.
-                Err(AppendError::NoSpace) if self.dispatcher.links.is_some() => {
-                    warn!(
-                        "No space left for the transaction log: this server acknowledges no \
-                         proposals until disk space is freed"
-                    );
-                    self.report_disk_space(Space::None);
-                    let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
-                    if self.wait_for_space(bytes as u64 + MIN_FREE_BYTES) == Space::None {
-                        return Appended::No;
-                    }
-                    self.report_disk_space(Space::Free);
-                    info!("Disk space for the transaction log is available again");
-                }
-                Err(AppendError::NoSpace) => {
-                    // A standalone server refuses writes from here on, and continues to serve
-                    // reads.
-                    warn!(
-                        "No space left for the transaction log: writes are refused until disk \
-                         space is freed"
-                    );
-                    self.report_disk_space(Space::None);
-                    self.dispatcher.refuse_log(entries[0].zxid);
-                    if self.wait_for_space(MIN_FREE_BYTES) == Space::Free {
-                        self.dispatcher
-                            .handle(self.dispatcher.services.now(), [Input::DiskSpaceAvailable]);
-                        self.report_disk_space(Space::Free);
-                    }
-                    return Appended::No;
-                }
-                Err(AppendError::Fatal(reason)) => die(&reason),
-            }
         }
     }
 
@@ -367,13 +335,14 @@ impl TransactionWriter {
     }
 
     /// Executes a step of a change of role. All earlier transactions are durable.
-    fn step(&mut self, step: DiskStep) {
+    /// After an error it can be repeated.
+    fn try_step(&mut self, step: DiskStep) -> std::io::Result<()> {
         let dispatcher = self.dispatcher.clone();
         let now = dispatcher.services.now();
         if let DiskStep::Barrier(step) = step {
-            return dispatcher.handle(now, [Input::Done { step }]);
+            dispatcher.handle(now, [Input::Done { step }]);
+            return Ok(());
         }
-        self.repair_files();
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
         let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
@@ -387,6 +356,7 @@ impl TransactionWriter {
         let applied = dispatcher.tree().last_zxid();
         match self.ledger.step(step, received, applied) {
             Ok(StepOutcome::Unchanged) => {}
+            Ok(StepOutcome::Blocked(error)) => return Err(error),
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
             Ok(StepOutcome::Adopted(through)) => {
                 dispatcher.tree_for_writing().expect_digest_at(through, None)
@@ -408,6 +378,7 @@ impl TransactionWriter {
                 die(&failure.reason)
             }
         }
+        Ok(())
     }
 
     /// Repairs the data files before a role change. An epoch must not be recorded for transactions
@@ -452,7 +423,7 @@ impl TransactionWriter {
         pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
         pace.txns = 0;
         pace.bytes_at_last = self.ledger.log().total_bytes();
-        if let Err(failure) = self.ledger.log().roll() {
+        if let Err(failure) = self.ledger.log().roll_if_possible() {
             die(&failure.0);
         }
         if self.snapshots.begin(&self.dispatcher) == Begun::Busy {
@@ -469,40 +440,6 @@ impl TransactionWriter {
         pace.skipped_txns = 0;
         pace.covered = std::mem::take(&mut pace.skipped);
     }
-
-    /// Blocks until `bytes` are free for the log, or the server stops.
-    fn wait_for_space(&mut self, bytes: u64) -> Space {
-        while !self.dispatcher.services.is_stopping() {
-            std::thread::sleep(DISK_FULL_RETRY_INTERVAL);
-            // Removed logs take space until they are closed. Without a quorum the periodic check
-            // cannot replace them, because it would have to pause this thread.
-            if self.roll_if_requested() && !self.dispatcher.services.status.get().is_serving() {
-                self.repair_files();
-            }
-            if self.ledger.log().has_room(bytes) {
-                return Space::Free;
-            }
-        }
-        Space::None
-    }
-
-    fn report_disk_space(&self, space: Space) {
-        let services = &self.dispatcher.services;
-        services.health.disk_is_full(space != Space::Free, services.now().mono_ms);
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Appended {
-    Yes,
-    /// The disk is full. Nothing of the batch was acknowledged.
-    No,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Space {
-    Free,
-    None,
 }
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.

@@ -16,7 +16,7 @@ const MAX_UNWRITTEN_BYTES: usize = 512 << 20;
 /// Makes this server give up the leadership if too much waits for its log.
 pub fn resign_if_behind(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
-    let is_blocked = services.log_gate.is_held() || services.health.disk_full_since_ms().is_some();
+    let is_blocked = services.log_gate.is_blocked();
     let bytes = dispatcher.unwritten_bytes.load(Ordering::Relaxed);
     let max_bytes = if is_blocked { MAX_BLOCKED_BYTES } else { MAX_UNWRITTEN_BYTES };
     if bytes <= max_bytes || services.config.ensemble.is_none() {

@@ -31,6 +31,7 @@ impl LogWork {
 pub struct LogGate {
     must_roll: AtomicBool,
     is_held: AtomicBool,
+    is_waiting: AtomicBool,
 }
 
 impl LogGate {
@@ -54,6 +55,15 @@ impl LogGate {
 
     pub fn is_held(&self) -> bool {
         self.is_held.load(Ordering::SeqCst)
+    }
+
+    pub fn set_waiting(&self, is_waiting: bool) {
+        self.is_waiting.store(is_waiting, Ordering::SeqCst);
+    }
+
+    /// Whether the writer cannot write, for any reason.
+    pub fn is_blocked(&self) -> bool {
+        self.is_held() || self.is_waiting.load(Ordering::SeqCst)
     }
 }
 

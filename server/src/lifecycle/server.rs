@@ -491,7 +491,12 @@ impl Server {
         let last = dispatcher.tree().last_zxid();
         let damage = unpoisoned(services.store.lock()).check();
         match damage.as_deref() {
-            Ok([]) => info!("Shutdown complete: all transactions up to zxid {last} are on disk"),
+            Ok([]) => {
+                // A member with a full disk applies what the others have logged.
+                let logged = unpoisoned(services.store.lock()).last_logged().unwrap_or(last);
+                let last = last.min(logged);
+                info!("Shutdown complete: all transactions up to zxid {last} are on disk");
+            }
             Ok([damage, ..]) if notifier.is_none() => {
                 let outcome = rescue(&dispatcher);
                 return Err(Failure::unexpected(format!(

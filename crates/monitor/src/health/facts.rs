@@ -68,7 +68,7 @@ pub struct Facts {
     pub disk_full_since_ms: Option<u64>,
     /// The latest damage to the data files.
     pub file_corruption: Option<FileCorruption>,
-    /// Whether writes are stopped because the log is lost.
+    /// Whether writes are stopped because the log is lost or not writable.
     pub is_log_held: bool,
     /// Since when a write has waited while none was committed here.
     pub write_waits_since_ms: Option<u64>,

@@ -181,6 +181,9 @@ pub enum Input {
     /// The log could not be truncated as the leader has asked. Nothing was changed, and all steps
     /// but barriers are skipped up to [`DiskStep::Resume`].
     TruncateRefused,
+    /// A disk step must wait for an operator. The role ends, and the server takes part in no
+    /// election until the step is done.
+    DiskBlocked,
     /// A link has ended.
     LinkDown {
         /// Id of the quorum connection.

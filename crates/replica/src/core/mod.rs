@@ -408,6 +408,7 @@ impl Core {
             Input::Packet { link, packet } => self.packet(at, link, packet),
             Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
             Input::Progress { link } => self.zab.handle(at, Zab::Progress { link }),
+            Input::DiskBlocked => self.zab.handle(at, Zab::DiskBlocked),
             Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),
             Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
             Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),

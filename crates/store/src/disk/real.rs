@@ -210,6 +210,10 @@ impl DiskFile for RealFile {
         oxkeeper_kernel::files::reports_errors_per_handle()
     }
 
+    fn is_unlinked(&self) -> bool {
+        self.0.metadata().is_ok_and(|file| file.nlink() == 0)
+    }
+
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
         Ok(oxkeeper_kernel::files::next_data(&self.0, offset))
     }

@@ -76,7 +76,9 @@ impl Tail {
 const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2 directories \
                           aside, keep them, and restart the server so that it syncs from the \
                           leader. Standalone: restore a backup or, if you accept losing their \
-                          transactions, move this log and all later ones away.";
+                          transactions, move this log and all later ones away. If this \
+                          follows a shutdown on a full disk, see \"Gap in the log\" in the \
+                          runbook corrupt-data.md first.";
 
 /// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
 /// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them

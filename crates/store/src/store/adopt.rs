@@ -61,7 +61,7 @@ impl Store {
 
     fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<()> {
         adopt(&self.disk, &self.directories, last, label_prefix)?;
-        self.index.clear();
+        self.index.reset(last);
         self.read_back.clear();
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();
@@ -69,7 +69,6 @@ impl Store {
             .filter(|entry| names::is_plain_snapshot(&entry.name))
             .map(|entry| (entry.name, entry.size))
             .collect();
-        self.last = Some(last);
         let base = self.own.first().map(|(name, _)| name.clone());
         self.take_inventory(base.as_deref())?;
         let newest = self.logs()?.pop().map(|(first, _)| first);

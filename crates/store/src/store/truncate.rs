@@ -82,7 +82,6 @@ impl Store {
             }
         }
 
-        self.last = Some(to.zxid);
         self.note_base(&base);
         Ok(())
     }

@@ -36,6 +36,8 @@ pub struct Waypoint {
 struct Notes {
     places: VecDeque<Waypoint>,
     logs: VecDeque<KnownLog>,
+    /// The last synced zxid of the history, which may be in a snapshot only.
+    last: Option<Zxid>,
     /// The log that is being created.
     announced: Option<Zxid>,
     /// See [`LogIndex::request_record`].
@@ -115,9 +117,16 @@ impl LogIndex {
 
     /// Notes where the newest log ends; see [`KnownLog::set_end`].
     pub fn set_end(&self, last: Option<Zxid>, end: u64, size: u64) {
-        if let Some(log) = self.lock().logs.back_mut() {
+        let mut notes = self.lock();
+        notes.last = last;
+        if let Some(log) = notes.logs.back_mut() {
             log.set_end(last, end, size);
         }
+    }
+
+    /// Returns the zxid after which a new log continues.
+    pub fn last(&self) -> Option<Zxid> {
+        self.lock().last
     }
 
     /// Returns the known logs that may hold transactions after `base`.
@@ -151,13 +160,14 @@ impl LogIndex {
     /// Forgets what lies behind a zxid.
     pub fn cut(&self, zxid: Zxid) {
         let notes = &mut *self.lock();
+        notes.last = Some(zxid);
         notes.places.retain(|place| place.zxid <= zxid);
         notes.logs.retain(|log| log.first <= zxid);
     }
 
-    /// Forgets everything: other logs take the place of these.
-    pub fn clear(&self) {
-        *self.lock() = Notes::default();
+    /// Starts again with a history that ends at `last`.
+    pub fn reset(&self, last: Zxid) {
+        *self.lock() = Notes { last: Some(last), ..Notes::default() };
     }
 
     /// Where to begin in a log if nothing up to this zxid is wanted but the transaction itself;

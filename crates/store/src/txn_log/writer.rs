@@ -6,22 +6,25 @@
 //!
 //! A helper thread prepares the space that the log writes into ([`ZeroAhead`]).
 
+mod pieces;
 mod zero_ahead;
 
 pub use zero_ahead::ZeroAhead;
 
 use super::known::KnownLog;
 use crate::disk::atomic_file::write_atomically;
-use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_no_space};
+use crate::disk::{DiskFile, DiskRef, FileRef, OpenMode, is_missing, is_no_space, is_temporary};
 use crate::format::clean_mark::CleanMark;
 use crate::format::log::{
-    FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record, zxid_of,
+    ERROR_TYPE, FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, follows, type_of,
+    zxid_of,
 };
 use crate::names;
 use crate::txn_log::directory::{LogDirectory, Logs};
 use crate::txn_log::index::{LogIndex, Waypoint};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
+use pieces::Pieces;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -65,6 +68,9 @@ pub enum AppendError {
     /// and the batch may be tried again.
     #[error("no space left for the transaction log")]
     NoSpace,
+    /// No file is open, and none can be created for this reason. The batch may be tried again.
+    #[error("{0}")]
+    NoFile(String),
     /// The log is in doubt. The process must end without writing anything more.
     #[error("{0}")]
     Fatal(String),
@@ -179,6 +185,9 @@ struct Current {
     is_named: bool,
     /// Whether the next [`TxnLog::sync`] is to put the file into the data directory's record.
     is_to_be_recorded: bool,
+    /// Whether the next append tries to begin another file.
+    is_due_to_roll: bool,
+    has_failed_to_roll: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -250,23 +259,9 @@ impl TxnLog {
         if dirty_bytes > 0 && dirty_bytes + bytes as u64 > MAX_BATCH_BYTES as u64 {
             self.sync()?;
         }
-        let mut last = self.last;
-        for payload in payloads {
-            let payload = payload.as_ref();
-            let zxid = zxid_of(payload).expect("a transaction has a header");
-            if last.is_some_and(|last| zxid <= last) {
-                log::warn!(
-                    "Current zxid {zxid:x} is <= {:x} for {}",
-                    last.unwrap_or_default(),
-                    crate::format::log::type_of(payload).unwrap_or_default()
-                );
-            }
-            last = last.max(Some(zxid));
-        }
-        if self.current.is_none() {
-            self.begin_file(first, payloads, bytes as u64)?
-        } else {
-            self.write_on(first, payloads, bytes as u64)?
+        let last = self.check_zxids(payloads)?;
+        if !self.try_new_file(first, payloads, bytes as u64)? {
+            self.write_on(first, payloads, bytes as u64)?;
         }
         self.last = last;
         let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
@@ -276,6 +271,51 @@ impl TxnLog {
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);
         Ok(())
+    }
+
+    /// Refuses a batch that recovery would reject (`successor-is-next`). Returns its last zxid.
+    fn check_zxids<P: AsRef<[u8]>>(&mut self, payloads: &[P]) -> Result<Option<Zxid>, AppendError> {
+        let mut last = self.last;
+        for payload in payloads {
+            let zxid = zxid_of(payload.as_ref()).expect("a transaction has a header");
+            if let Some(last) = last
+                && !follows(last, zxid)
+                && (zxid, type_of(payload.as_ref())) != (last, Some(ERROR_TYPE))
+            {
+                return Err(self.fail(format!(
+                    "cannot log zxid {zxid} after {last}: zxids must be consecutive"
+                )));
+            }
+            last = Some(zxid);
+        }
+        Ok(last)
+    }
+
+    /// Writes the records to a new file if one is due. Returns false if they go into the open one.
+    fn try_new_file<P: AsRef<[u8]>>(
+        &mut self,
+        first: Zxid,
+        payloads: &[P],
+        bytes: u64,
+    ) -> Result<bool, AppendError> {
+        if self.current.as_ref().is_some_and(|current| !current.is_due_to_roll) {
+            return Ok(false);
+        }
+        let error = match self.begin_file(first, payloads, bytes) {
+            Ok(()) => return Ok(true),
+            Err(error @ AppendError::Fatal(_)) => return Err(error),
+            Err(error) => error,
+        };
+        let Some(current) = self.current.as_mut().filter(|it| !it.file.is_unlinked()) else {
+            self.leave_file();
+            return Err(error);
+        };
+        current.is_due_to_roll = false;
+        // Above the size limit, every batch tries again.
+        if !std::mem::replace(&mut current.has_failed_to_roll, true) {
+            log::warn!("Log roll failed: {error}. Continuing in {}", current.path.display());
+        }
+        Ok(false)
     }
 
     /// Begins a new file with these records.
@@ -300,16 +340,16 @@ impl TxnLog {
         };
         self.index.announce(first);
         let prepared = self.take_next(&path, size, records_end);
-        let (disk, buffer, force_sync) = (&self.disk, &mut self.buffer, self.options.force_sync);
+        let is_new = prepared.is_none();
+        let file = match prepared {
+            Some((file, zeroed)) => {
+                filled = zeroed;
+                file
+            }
+            None => self.create_file(&path)?,
+        };
+        let (buffer, force_sync) = (&mut self.buffer, self.options.force_sync);
         let make = || -> io::Result<FileRef> {
-            let is_new = prepared.is_none();
-            let file = match prepared {
-                Some((file, zeroed)) => {
-                    filled = zeroed;
-                    file
-                }
-                None => disk.open(&path, OpenMode::Create)?,
-            };
             buffer.clear();
             buffer.extend_from_slice(&FILE_HEADER);
             let mut pieces = Pieces { file: &*file, buffer, at: 0, window_start: 0, force_sync };
@@ -328,6 +368,7 @@ impl TxnLog {
                 log::info!("Creating new log file: {}", names::log_name(first));
                 self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
                 size = size.max(filled);
+                self.leave_file();
                 self.current = Some(Current {
                     file,
                     path,
@@ -346,6 +387,8 @@ impl TxnLog {
                     evicted_until: 0,
                     is_named: false,
                     is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
+                    is_due_to_roll: false,
+                    has_failed_to_roll: false,
                 });
                 Ok(())
             }
@@ -369,6 +412,19 @@ impl TxnLog {
                 ))),
             },
         }
+    }
+
+    fn create_file(&mut self, path: &Path) -> Result<FileRef, AppendError> {
+        self.disk.open(path, OpenMode::Create).map_err(|error| {
+            let reason = format!("cannot create the transaction log {}: {error}", path.display());
+            if is_no_space(&error) {
+                AppendError::NoSpace
+            } else if is_temporary(&error) || is_missing(&error) {
+                AppendError::NoFile(reason)
+            } else {
+                self.fail(reason)
+            }
+        })
     }
 
     /// Writes records behind the last one.
@@ -500,7 +556,7 @@ impl TxnLog {
         self.index.set_end(self.last, current.position, current.size);
         let synced = Synced { through: self.last_durable, file_bytes: current.size };
         if self.options.size_limit_bytes.is_some_and(|limit| current.size > limit) {
-            self.leave_file();
+            current.is_due_to_roll = true;
         }
         Ok(synced)
     }
@@ -514,16 +570,25 @@ impl TxnLog {
         Ok(synced)
     }
 
+    /// Like [`TxnLog::roll`], but continues the current file if the next cannot be created.
+    pub fn roll_if_possible(&mut self) -> Result<(), SyncError> {
+        self.sync()?;
+        if let Some(current) = &mut self.current {
+            current.is_due_to_roll = true;
+        }
+        Ok(())
+    }
+
     fn leave_file(&mut self) {
         if let Some(current) = self.current.take() {
             self.earlier_bytes += current.size;
         }
     }
 
-    /// Tries whether so many further bytes can be written, after [`AppendError::NoSpace`].
+    /// Tries whether so many further bytes can be written, after an append has failed.
     ///
     /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
-    /// systems report none. Any other error counts as room, so that the next append reports it.
+    /// systems report none. A permanent error counts as room, so that the next append reports it.
     pub fn has_room(&mut self, bytes: u64) -> bool {
         let outcome = match &self.current {
             // An open file needs no new inode. Zeros behind its records are padding.
@@ -542,7 +607,7 @@ impl TxnLog {
                 written
             }
         };
-        !outcome.is_err_and(|error| is_no_space(&error))
+        !outcome.is_err_and(|error| is_temporary(&error) || is_missing(&error))
     }
 
     /// Makes the reserve file if there is none. To be called at the start and when there is space
@@ -586,6 +651,11 @@ impl TxnLog {
 
     /// Fsyncs, and leaves a mark that the log was closed, so that the next start trusts its end.
     pub fn close(mut self) -> Result<(), SyncError> {
+        self.close_file()
+    }
+
+    /// Like [`TxnLog::close`], but a later append continues in a new file.
+    pub fn close_file(&mut self) -> Result<(), SyncError> {
         // The records come before the mark. A start does not rewrite a log that has the mark, so
         // after a crash in the other order it would trust records that are only in the page cache.
         // Without the mark, the next start is merely slower.
@@ -593,9 +663,10 @@ impl TxnLog {
         if matches!(*lock(&self.next), Next::Ready { .. }) {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
+            *lock(&self.next) = Next::Missing;
         }
         if let (Some(log_directory), Some(newest), Some(end)) =
-            (&self.log_directory, self.recorded, self.last)
+            (&self.log_directory, self.recorded.take(), self.last)
         {
             log_directory.advance(Logs::Closed { newest, end });
         }
@@ -612,6 +683,7 @@ impl TxnLog {
                 );
             }
         }
+        self.leave_file();
         Ok(())
     }
 
@@ -656,58 +728,4 @@ fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
     (0..bytes).step_by(PIECE_BYTES).try_for_each(|done| {
         file.write_all_at(&zeros[..PIECE_BYTES.min((bytes - done) as usize)], offset + done)
     })
-}
-
-/// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
-/// [`MAX_BATCH_BYTES`].
-struct Pieces<'a> {
-    file: &'a dyn DiskFile,
-    /// The bytes that are not written yet.
-    buffer: &'a mut Vec<u8>,
-    /// Their offset in the file.
-    at: u64,
-    /// The offset of the first record of this batch that is not wholly durable.
-    window_start: u64,
-    force_sync: bool,
-}
-
-impl Pieces<'_> {
-    fn record(&mut self, payload: &[u8]) -> io::Result<()> {
-        let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
-        let exceeds_window = self.exceeds_window(length);
-        if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
-            self.write()?;
-            if exceeds_window {
-                self.sync()?;
-                self.window_start = self.at;
-            }
-        }
-        write_record(self.buffer, payload);
-        Ok(())
-    }
-
-    fn exceeds_window(&self, buffered: usize) -> bool {
-        self.at + buffered as u64 - self.window_start > MAX_BATCH_BYTES as u64
-    }
-
-    /// A single record may be longer than the window.
-    fn write(&mut self) -> io::Result<()> {
-        let buffer = std::mem::take(self.buffer);
-        let is_oversized = self.exceeds_window(buffer.len());
-        for (nth, piece) in buffer.chunks(PIECE_BYTES).enumerate() {
-            if nth > 0 && is_oversized {
-                self.sync()?;
-            }
-            self.file.write_all_at(piece, self.at)?;
-            self.at += piece.len() as u64;
-        }
-        *self.buffer = buffer;
-        self.buffer.clear();
-        Ok(())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        // The kind is hidden because ENOSPC from an fsync is final too, unlike that from a write.
-        if self.force_sync { self.file.sync_data().map_err(io::Error::other) } else { Ok(()) }
-    }
 }

@@ -8,7 +8,6 @@
 use super::{SnapshotSchedule, TransactionWriter, die};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_work::{Backlog, LogEntry, LogWork, Pause};
-use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::AppendError;
 use std::sync::atomic::Ordering;
@@ -66,8 +65,6 @@ impl TransactionWriter {
         // After a successful exec this never returns.
         let _ = pause.orders.recv();
         let Some(written) = written else { return };
-        let _ = self.ledger.log().hold_reserve();
-        pace.bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         pace.txns += written.len() as u64;
         if dispatcher.links.is_some() {
             let bytes = written.iter().map(|entry| entry.payload.len()).sum();
@@ -83,19 +80,13 @@ impl TransactionWriter {
         if self.ledger.is_refusing() || self.ledger.is_staging() {
             return false;
         }
-        let services = &self.dispatcher.services;
-        let options = LedgerOptions {
-            tree: services.config.tree_options(),
-            log: services.config.log_options(),
-        };
-        let Ok(next) = Ledger::new(services.store.clone(), options) else { return false };
         match self.ledger.append(entries) {
             Ok(()) => {}
-            Err(AppendError::NoSpace) => return false,
+            Err(AppendError::NoSpace | AppendError::NoFile(_)) => return false,
             Err(AppendError::Fatal(reason)) => die(&reason),
         }
-        if let Err(failure) = std::mem::replace(&mut self.ledger, next).close() {
-            die(&failure.reason);
+        if let Err(failure) = self.ledger.log().close_file() {
+            die(&failure.0);
         }
         true
     }

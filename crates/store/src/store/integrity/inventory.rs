@@ -118,7 +118,7 @@ impl Store {
         let logs: BTreeSet<Zxid> = logs.collect();
         let first_needed = names::needed_from(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {
-            let last = self.last.filter(|_| at + 1 == logs.len());
+            let last = self.last_logged().filter(|_| at + 1 == logs.len());
             let mut log = KnownLog { first, last, ..KnownLog::default() };
             if at >= first_needed {
                 let file = self.disk.open(&self.log_path(first), OpenMode::Read)?;

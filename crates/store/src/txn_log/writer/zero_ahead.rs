@@ -180,8 +180,10 @@ impl TxnLog {
         if self.backlog_bytes >= SATURATED_BYTES {
             return self.prepare_cache();
         }
-        let current =
-            self.current.as_mut().filter(|current| current.position >= current.prepared_until)?;
+        let current = self.current.as_mut()?;
+        if current.position < current.prepared_until || current.is_due_to_roll {
+            return None;
+        }
         let mut frontier = lock(&current.frontier);
         if self.failed.get().is_some() || frontier.busy {
             return None;
@@ -257,9 +259,13 @@ impl TxnLog {
             return None;
         }
         *next = Next::Missing;
+        // Nothing may fail after the rename. If the old file were continued then, recovery would
+        // skip it for this empty one.
+        let prepared = self.directory.join(names::NEXT_LOG);
+        let file = self.disk.open(&prepared, OpenMode::ReadWrite).ok()?;
         // The first `sync` makes this name durable, before anything is acknowledged. A crash until
         // then can leave a log without records, which a start removes.
-        self.disk.rename(&self.directory.join(names::NEXT_LOG), path).ok()?;
-        Some((self.disk.open(path, OpenMode::ReadWrite).ok()?, filled))
+        self.disk.rename(&prepared, path).ok()?;
+        Some((file, filled))
     }
 }

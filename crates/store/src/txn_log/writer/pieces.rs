@@ -1,0 +1,61 @@
+//! Encodes a batch of records and splits it into writes.
+
+use crate::disk::DiskFile;
+use crate::format::log::{
+    FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, write_record,
+};
+use std::io;
+
+/// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
+/// [`MAX_BATCH_BYTES`].
+pub(super) struct Pieces<'a> {
+    pub file: &'a dyn DiskFile,
+    /// The bytes that are not written yet.
+    pub buffer: &'a mut Vec<u8>,
+    /// Their offset in the file.
+    pub at: u64,
+    /// The offset of the first record of this batch that is not wholly durable.
+    pub window_start: u64,
+    pub force_sync: bool,
+}
+
+impl Pieces<'_> {
+    pub fn record(&mut self, payload: &[u8]) -> io::Result<()> {
+        let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
+        let exceeds_window = self.exceeds_window(length);
+        if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
+            self.write()?;
+            if exceeds_window {
+                self.sync()?;
+                self.window_start = self.at;
+            }
+        }
+        write_record(self.buffer, payload);
+        Ok(())
+    }
+
+    fn exceeds_window(&self, buffered: usize) -> bool {
+        self.at + buffered as u64 - self.window_start > MAX_BATCH_BYTES as u64
+    }
+
+    /// A single record may be longer than the window.
+    pub fn write(&mut self) -> io::Result<()> {
+        let buffer = std::mem::take(self.buffer);
+        let is_oversized = self.exceeds_window(buffer.len());
+        for (nth, piece) in buffer.chunks(PIECE_BYTES).enumerate() {
+            if nth > 0 && is_oversized {
+                self.sync()?;
+            }
+            self.file.write_all_at(piece, self.at)?;
+            self.at += piece.len() as u64;
+        }
+        *self.buffer = buffer;
+        self.buffer.clear();
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        // The kind is hidden because ENOSPC from an fsync is final too, unlike that from a write.
+        if self.force_sync { self.file.sync_data().map_err(io::Error::other) } else { Ok(()) }
+    }
+}

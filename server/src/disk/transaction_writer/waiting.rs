@@ -1,0 +1,168 @@
+//! Makes the transaction writer wait while it cannot write: the disk is full, the directory is not
+//! writable, or the log is lost. It acknowledges nothing meanwhile, and resumes by itself.
+
+use super::{TransactionWriter, die};
+use crate::dispatch::log_work::LogEntry;
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use oxkeeper_replica::core::Input;
+use oxkeeper_store::AppendError;
+use oxkeeper_store::disk::is_no_space;
+use oxkeeper_zab::DiskStep;
+use std::time::{Duration, Instant};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The retry interval while a repair holds the log, which is usually brief.
+const HELD_INTERVAL: Duration = Duration::from_millis(10);
+const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a standalone server waits for a repair before it refuses writes.
+const GRACE: Duration = Duration::from_secs(1);
+/// Free space required before writes resume. With less, the disk would soon be full again.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// The server is stopping, and the work that had to wait was dropped. Nothing that was queued after
+/// it may run: a transaction would leave a gap in the log, and an epoch would vouch for
+/// transactions that are not there.
+pub(super) struct Stopped;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Appended {
+    Yes,
+    /// A standalone server has withdrawn the batch, and will use its zxids again.
+    Refused,
+}
+
+impl TransactionWriter {
+    /// Appends a batch as soon as that is possible.
+    pub(super) fn append(&mut self, entries: &[LogEntry]) -> Result<Appended, Stopped> {
+        loop {
+            let is_held = self.dispatcher.services.log_gate.is_held();
+            self.roll_if_requested();
+            let outcome = match is_held {
+                true => Err(AppendError::NoFile("data files are missing or were replaced".into())),
+                false => self.ledger.append(entries),
+            };
+            let Err(error) = outcome else { return Ok(Appended::Yes) };
+            if let Some(refused) = self.wait_for_log(entries, &error)? {
+                return Ok(refused);
+            }
+        }
+    }
+
+    /// Executes a step of a role change as soon as that is possible.
+    pub(super) fn step(&mut self, step: DiskStep) -> Result<(), Stopped> {
+        if !matches!(step, DiskStep::Barrier(_)) {
+            self.repair_files();
+        }
+        let Err(error) = self.try_step(step) else { return Ok(()) };
+        warn!(
+            "Cannot write to the data directory: {error}. This server cannot join the ensemble \
+             until that is fixed"
+        );
+        self.report_disk_full(is_no_space(&error));
+        // The other servers must not wait for a leader that cannot save its epoch.
+        self.dispatcher.handle(self.dispatcher.services.now(), [Input::DiskBlocked]);
+        self.wait_until(|writer| writer.try_step(step).is_ok())?;
+        info!("The data directory is writable again");
+        Ok(())
+    }
+
+    /// Rolls the log if a repair has asked for it.
+    pub(super) fn roll_if_requested(&mut self) {
+        let gate = &self.dispatcher.services.log_gate;
+        if gate.must_roll() {
+            if let Err(failure) = self.ledger.log().roll() {
+                die(&failure.0);
+            }
+            gate.note_rolled();
+        }
+    }
+
+    /// Waits until the log is writable. Returns `None` if the batch is to be tried again.
+    #[cold]
+    fn wait_for_log(
+        &mut self,
+        entries: &[LogEntry],
+        error: &AppendError,
+    ) -> Result<Option<Appended>, Stopped> {
+        let dispatcher = self.dispatcher.clone();
+        // A member cannot take back what was proposed. A standalone server refuses writes, and
+        // continues to serve reads.
+        let is_member = dispatcher.links.is_some();
+        let effect = match is_member {
+            true => "this server acknowledges no proposals",
+            false => "writes are refused",
+        };
+        match error {
+            AppendError::Fatal(reason) => die(reason),
+            AppendError::NoSpace => {
+                warn!("No space left for the transaction log: {effect} until disk space is freed");
+            }
+            AppendError::NoFile(reason) => {
+                warn!("The transaction log is not writable ({reason}): {effect} until it is");
+                if let Some(check_files) = &*unpoisoned(dispatcher.milestones.lock()) {
+                    let _ = check_files.send(());
+                }
+            }
+        }
+        let is_full = *error == AppendError::NoSpace;
+        self.report_disk_full(is_full);
+        let pending = entries.iter().filter(|_| is_member).map(|entry| entry.payload.len() as u64);
+        let bytes = if is_full { MIN_FREE_BYTES + pending.sum::<u64>() } else { 0 };
+        let is_writable = |writer: &mut Self| {
+            !dispatcher.services.log_gate.is_held() && writer.ledger.log().has_room(bytes)
+        };
+
+        if !is_member && !is_full {
+            let begun = Instant::now();
+            self.wait_until(|writer| is_writable(writer) || begun.elapsed() > GRACE)?;
+        }
+        let is_refused = !is_member && (is_full || !is_writable(self));
+        if is_refused {
+            dispatcher.refuse_log(entries[0].zxid);
+        }
+        if is_member || is_refused {
+            self.wait_until(|writer| {
+                let resumes = is_writable(writer);
+                // Before health recovers, or a client that waits for it could still be refused.
+                if resumes && is_refused {
+                    dispatcher.handle(dispatcher.services.now(), [Input::DiskSpaceAvailable]);
+                }
+                resumes
+            })?;
+        }
+        match is_full {
+            true => info!("Disk space for the transaction log is available again"),
+            false => info!("The transaction log is writable again"),
+        }
+        Ok(is_refused.then_some(Appended::Refused))
+    }
+
+    fn wait_until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) -> Result<(), Stopped> {
+        let services = self.dispatcher.services.clone();
+        let gate = &services.log_gate;
+        let mut repaired_at = Instant::now();
+        gate.set_waiting(true);
+        while !services.is_stopping() {
+            std::thread::sleep(if gate.is_held() { HELD_INTERVAL } else { RETRY_INTERVAL });
+            self.roll_if_requested();
+            // Deleted logs take space until they are closed. Without a quorum the periodic check
+            // cannot replace them, because it would have to pause this thread.
+            if repaired_at.elapsed() > REPAIR_INTERVAL && !services.status.get().is_serving() {
+                self.repair_files();
+                repaired_at = Instant::now();
+            }
+            if is_done(self) {
+                gate.set_waiting(false);
+                self.report_disk_full(false);
+                return Ok(());
+            }
+        }
+        Err(Stopped)
+    }
+
+    fn report_disk_full(&self, is_full: bool) {
+        let services = &self.dispatcher.services;
+        services.health.disk_is_full(is_full, services.now().mono_ms);
+    }
+}
