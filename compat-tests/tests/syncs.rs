@@ -123,11 +123,17 @@ fn decode(hex: &str) -> Vec<u8> {
 
 fn parse_call(text: &str) -> Call {
     let (name, arguments) = text.split_once('(').unwrap_or_else(|| panic!("no call: {text:.200}"));
-    let strings: Vec<Vec<u8>> = arguments.split('"').skip(1).step_by(2).map(decode).collect();
+    let mut strings: Vec<Vec<u8>> = arguments.split('"').skip(1).step_by(2).map(decode).collect();
     let head = arguments.split(['"', ',']).next().unwrap_or_default();
     let described =
         head.split_once('<').map(|(_, rest)| decode(rest.split('>').next().unwrap_or_default()));
     let is_of_path = name == "openat" || name.starts_with("rename");
+    // A relative path is resolved in the directory of the descriptor.
+    if let Some(directory) = described.as_ref().filter(|_| is_of_path) {
+        for path in strings.iter_mut().filter(|path| !path.starts_with(b"/")) {
+            *path = [directory, &b"/"[..], path].concat();
+        }
+    }
     let target = if is_of_path { strings.first().cloned() } else { described };
     Call {
         name: name.to_owned(),

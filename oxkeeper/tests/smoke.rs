@@ -172,3 +172,30 @@ fn clients_notice_neither_a_reload_nor_a_refused_one() {
     // This process would die of the signal.
     assert_eq!(reload(std::process::id()).0, Some(3));
 }
+
+/// The log is already closed when the exec fails.
+#[test]
+#[cfg(target_os = "linux")]
+fn writes_continue_after_a_failed_exec() {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    let directory = tempfile::tempdir().expect("a directory");
+    let [script, shell] = ["script", "sh"].map(|name| directory.path().join(name));
+    // It passes the check before the reload, but deletes its own interpreter.
+    symlink("/bin/sh", &shell).unwrap();
+    fs::write(&script, format!("#!{0}\n/bin/rm '{0}'\nexec '{PROGRAM}' \"$@\"\n", shell.display()))
+        .unwrap();
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+    let server = Server::start(directory.path());
+    let (client, _events) = server.connect();
+    client.create("/before", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+
+    install(directory.path(), &script);
+    let (code, text) = reload(server.process.id());
+    assert!(code != Some(0) && text.contains("No such file"), "{text}");
+    assert!(!shell.exists(), "the check has not run: {text}");
+    client.create("/after", None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+
+    install(directory.path(), Path::new(PROGRAM));
+    assert_eq!(reload(server.process.id()).0, Some(0));
+    client.get("/before", false).and_then(|_| client.get("/after", false)).unwrap();
+}

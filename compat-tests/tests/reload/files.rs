@@ -87,8 +87,10 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     for (index, member) in ensemble.members.iter().enumerate() {
         let mut client = Client::open(member.server.address());
         let data = member.server.data_directory();
-        fs::rename(data.join("version-2"), data.join("gone")).expect("our files");
+        member.server.pause();
+        fs::remove_dir_all(data.join("version-2")).expect("our files");
         fs::remove_file(data.join("myid")).expect("our file");
+        member.server.resume();
         reload(&member.server);
         client.must(&request::create(&format!("/{index}"), ""));
     }
@@ -121,14 +123,27 @@ fn a_stop_keeps_both_the_tree_and_a_backup_that_was_moved_in() {
     server.restart();
     Client::open(server.address()).must(&request::create("/later", ""));
     server.pause();
-    fs::rename(&files, old).and_then(|()| fs::rename(backup, &files)).expect("our files");
+    fs::rename(&files, &old).and_then(|()| fs::rename(&backup, &files)).expect("our files");
     server.resume();
 
-    assert!(!server.terminate().success());
+    let outcome = try_reload(server.process_id());
+    assert_eq!(outcome.code, Some(BROKEN));
+    assert!(
+        outcome.errors.contains("was moved") && !outcome.errors.contains("estart"),
+        "{outcome:?}"
+    );
+    assert!(health(server).contains("was moved"));
+    Client::open(server.address()).must(&request::create("/moved", ""));
+
+    assert!(server.terminate().success());
     server.restart();
-    assert_eq!(files_named(server, "oxkeeper.rescue.snapshot.").len(), 1);
     assert_has(server, &["/before"]);
     Client::open(server.address()).must(&request::create("/undone", ""));
+
+    server.terminate();
+    fs::rename(&files, backup).and_then(|()| fs::rename(old, &files)).expect("our files");
+    server.restart();
+    assert_has(server, &["/later", "/moved"]);
 }
 
 #[test]

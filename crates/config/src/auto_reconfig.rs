@@ -8,13 +8,14 @@
 //! directory and the record is discarded.
 
 use crate::dynamic::read_copy;
+use oxkeeper_store::disk::{Disk, OpenMode};
+use oxkeeper_store::names::ACCEPTED_EPOCH;
 use oxkeeper_zab::membership::recorded_membership;
 use oxkeeper_zab::{Config, ConfigCopy, Sid};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 
-const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// Has the content of [`ACCEPTED_EPOCH`], from a stop until the next start.
 const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 
@@ -23,10 +24,10 @@ const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 ///
 /// # Errors
 /// Those of the file system.
-pub fn note_start(snap_dir: &Path) -> io::Result<()> {
-    let remove = |name: &str| match fs::remove_file(snap_dir.join(name)) {
+pub fn note_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
+    let remove = |name: &str| match data.remove(&snap_dir.join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| File::open(snap_dir)?.sync_all()),
+        removed => removed.and_then(|()| data.sync_directory(snap_dir)),
     };
     if was_used_by_another(snap_dir) {
         remove(ConfigCopy::NAME)?;
@@ -38,8 +39,9 @@ pub fn note_start(snap_dir: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Those of the file system.
-pub fn note_stop(snap_dir: &Path) -> io::Result<()> {
-    fs::write(snap_dir.join(EPOCH_AT_STOP), fs::read(snap_dir.join(ACCEPTED_EPOCH))?)
+pub fn note_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
+    let epoch = data.read(&snap_dir.join(ACCEPTED_EPOCH))?;
+    data.open(&snap_dir.join(EPOCH_AT_STOP), OpenMode::Create)?.write_all_at(&epoch, 0)
 }
 
 fn was_used_by_another(snap_dir: &Path) -> bool {
@@ -67,6 +69,7 @@ pub(crate) fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_store::RealDisk;
     use tempfile::TempDir;
 
     fn members(host: &str, count: usize, version: u64) -> Config {
@@ -106,15 +109,15 @@ mod tests {
         let directory = grown();
         let voters = || voters_at_start(members("zk", 4, 0), directory.path());
         let accept = |epoch| fs::write(directory.path().join(ACCEPTED_EPOCH), epoch).unwrap();
-        note_stop(directory.path()).unwrap();
+        note_stop(&RealDisk, directory.path()).unwrap();
         assert_eq!(voters(), 5, "after a stop");
-        note_start(directory.path()).unwrap();
+        note_start(&RealDisk, directory.path()).unwrap();
         accept("5");
         assert_eq!(voters(), 5, "after an election and a crash");
-        note_stop(directory.path()).unwrap();
+        note_stop(&RealDisk, directory.path()).unwrap();
         accept("6");
         assert_eq!(voters(), 4, "after another server's election");
-        note_start(directory.path()).unwrap();
+        note_start(&RealDisk, directory.path()).unwrap();
         assert_eq!(voters(), 4, "after a crash that follows");
     }
 }

@@ -238,10 +238,11 @@ impl ServerConfig {
 
     /// Returns the files that hold the members of a configuration that may change while the server
     /// runs.
-    pub fn dynamic_files(&self) -> Option<DynamicFiles> {
+    pub fn dynamic_files(&self, data: oxkeeper_store::DiskRef) -> Option<DynamicFiles> {
         let ensemble = self.ensemble.as_ref().filter(|_| self.reconfig_enabled)?;
         let files = DynamicFiles::new(
             self.config_file.clone()?,
+            data,
             self.snap_dir(),
             ensemble.my_id,
             ensemble.known(),

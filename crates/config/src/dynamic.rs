@@ -11,6 +11,9 @@ use crate::build::is_quorum_key;
 use crate::rows;
 use log::{info, warn};
 use oxkeeper_java_text::properties::{self, trim};
+use oxkeeper_store::DiskRef;
+use oxkeeper_store::disk::atomic_file::write_atomically;
+use oxkeeper_store::names::MEMBERS;
 use oxkeeper_zab::{Config, ConfigCopy, ConfigFileStep, DynamicConfigFiles, KnownConfigs, Sid};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -21,10 +24,10 @@ use std::path::{Path, PathBuf};
 const UNFINISHED: &str = ".oxkeeper-new";
 
 /// The files of one member.
-#[derive(Debug)]
 pub struct DynamicFiles {
     config_file: PathBuf,
     files_beside: DynamicConfigFiles,
+    data: DiskRef,
     copy_file: PathBuf,
     copy: ConfigCopy,
     is_copy_only: bool,
@@ -35,11 +38,18 @@ impl DynamicFiles {
     /// snapshots. Deletes outdated files of an earlier run, and writes what that run could not
     /// write.
     #[must_use]
-    pub fn new(config_file: PathBuf, snap_dir: PathBuf, me: Sid, known: KnownConfigs) -> Self {
+    pub fn new(
+        config_file: PathBuf,
+        data: DiskRef,
+        snap_dir: PathBuf,
+        me: Sid,
+        known: KnownConfigs,
+    ) -> Self {
         let KnownConfigs { in_force, last_seen, copy, is_from_copy } = known;
         let (files_beside, at_once) = DynamicConfigFiles::new(me, &in_force, last_seen.as_ref());
         let copy_file = snap_dir.join(ConfigCopy::NAME);
-        let mut files = Self { config_file, files_beside, copy_file, copy, is_copy_only: false };
+        let mut files =
+            Self { config_file, files_beside, data, copy_file, copy, is_copy_only: false };
         if let Err(failure) = files.remove_temporary_files() {
             warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
@@ -68,7 +78,7 @@ impl DynamicFiles {
     /// Those of the file system.
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
-        let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
+        let copied = self.write_copy();
         if self.is_copy_only {
             return copied;
         }
@@ -82,12 +92,17 @@ impl DynamicFiles {
     /// Those of the file system.
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
-        let copied = replace(&self.copy_file, self.copy.to_text().as_bytes());
+        let copied = self.write_copy();
         if self.is_copy_only {
             return copied;
         }
         let written = self.activate_beside(config);
         self.either(copied, written)
+    }
+
+    fn write_copy(&self) -> io::Result<()> {
+        let text = self.copy.to_text();
+        write_atomically(&self.data, directory_of(&self.copy_file), MEMBERS, text.as_bytes())
     }
 
     /// Succeeds if one of the two places could be written.
@@ -403,6 +418,7 @@ mod tests {
             let copy = read_copy(&data.join(ConfigCopy::NAME)).unwrap();
             DynamicFiles::new(
                 config_file.clone(),
+                oxkeeper_store::RealDisk::shared(),
                 data.clone(),
                 Sid(1),
                 ConfigCopy::begin(Sid(1), files.clone(), next.cloned(), copy),
@@ -464,6 +480,7 @@ mod tests {
             fs::write(directory.join("zoo.cfg"), "server.1=a:1:2\n").unwrap();
             let mut files = DynamicFiles::new(
                 config_file,
+                oxkeeper_store::RealDisk::shared(),
                 data,
                 Sid(1),
                 ConfigCopy::begin(Sid(1), first.clone(), None, None),

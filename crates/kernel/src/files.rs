@@ -7,7 +7,7 @@
 //! by itself.
 
 pub use calls::{
-    evict, in_memory, is_open_here_only, next_data, reports_errors_per_handle, write_back,
+    evict, in_memory, is_open_here_only, next_data, path_of, reports_errors_per_handle, write_back,
 };
 
 #[cfg(doc)]
@@ -22,6 +22,7 @@ mod calls {
     use std::num::NonZeroU64;
     use std::ops::Range;
     use std::os::fd::AsRawFd;
+    use std::path::PathBuf;
     use std::sync::LazyLock;
 
     /// `libc` does not define it for all targets.
@@ -105,6 +106,15 @@ mod calls {
         }
     }
 
+    /// Returns the current path of an open file or directory, and whether it was deleted there.
+    pub fn path_of(file: &File) -> Option<(PathBuf, bool)> {
+        let path = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()?;
+        Some(match path.to_str()?.strip_suffix(" (deleted)") {
+            Some(last_path) => (last_path.into(), true),
+            None => (path, false),
+        })
+    }
+
     /// Creates an empty file in memory. Returns it with a path by which this process can open it
     /// any number of times, for as long as the file stays open.
     ///
@@ -156,6 +166,11 @@ mod calls {
     /// Returns `false`, since other handles are unknown.
     pub fn is_open_here_only(_file: &File) -> bool {
         false
+    }
+
+    /// Returns `None`, since the path is unknown.
+    pub fn path_of(_file: &File) -> Option<(std::path::PathBuf, bool)> {
+        None
     }
 
     /// Creates nothing. `/dev/fd/N` is no substitute: on macOS all who open it share one offset.

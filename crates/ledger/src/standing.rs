@@ -20,6 +20,7 @@ pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Corru
         store.epochs().load(StartFindings { server: Some(me.0), ..found }, logged, |zxid| {
             store.mark_at(zxid)
         })?;
+    store.data_directories().remember_state_files(true);
     match epochs.standing {
         Standing::Gap => warn!(
             "{} This server cannot vote until it has synced with a leader. Check that the \

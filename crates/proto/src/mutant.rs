@@ -64,6 +64,8 @@ pub enum Mutant {
     SyncRetried,
     /// A start trusts what the page cache says.
     PageCacheTrusted,
+    /// A repair does not fsync the files that it writes back.
+    RepairNotSynced,
     /// The name of a log is not made durable before its first acknowledgement.
     LogNotNamed,
     /// A leader counts its own log before it is durable.
@@ -199,6 +201,7 @@ impl Mutant {
         (Self::OldFilesStay, "staged-until-complete"),
         (Self::SyncRetried, "first-sync-counts"),
         (Self::PageCacheTrusted, "synced-before-read"),
+        (Self::RepairNotSynced, "first-sync-counts, repair"),
         (Self::LogNotNamed, "first-sync-counts (ZOOKEEPER-2003)"),
         (Self::OwnLogNotAwaited, "durable-before-acknowledged, leader"),
         (Self::LogNotAwaited, "durable-before-acknowledged, follower"),

@@ -4,16 +4,21 @@
 //! [`RealDisk`] and [`sim::SimDisk`] implement it. Errors are returned as they are, and the caller
 //! decides what they mean.
 
-pub(crate) mod atomic_file;
+pub mod atomic_file;
 pub(crate) mod chunk;
+mod data_directories;
 mod directories;
+mod held;
 pub(crate) mod kept_file;
 mod real;
 mod release;
 pub mod sim;
+pub(crate) mod state_files;
 pub(crate) mod write_back;
 
+pub use data_directories::DataDirectories;
 pub use directories::Directories;
+pub use held::DirectoryWarning;
 pub use real::RealDisk;
 pub use release::is_release_queue_full;
 
@@ -105,6 +110,11 @@ pub trait Disk: Send + Sync {
     /// Locks the file at `path`, which is created if needed; `None` if another process holds it.
     /// Where locks do not work, the result has a [`Lock::warning`] and excludes nobody.
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>>;
+
+    /// Whether the paths are those of the machine, whose directories can be held open.
+    fn is_real(&self) -> bool {
+        false
+    }
 
     /// Identifies a file or directory. By default all of them look alike.
     fn identity(&self, path: &Path) -> io::Result<Identity> {

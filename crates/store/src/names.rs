@@ -11,6 +11,10 @@ pub const VERSION_DIRECTORY: &str = "version-2";
 pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// The epoch of a member's history.
 pub const CURRENT_EPOCH: &str = "currentEpoch";
+/// A member's server id, beside `version-2`.
+pub const MY_ID: &str = "myid";
+/// The copy of the dynamic configuration.
+pub const MEMBERS: &str = "oxkeeper.members";
 /// The prefix of every name that Java must ignore.
 pub const OWN_PREFIX: &str = "oxkeeper.";
 /// The lock of a running server.

@@ -3,10 +3,11 @@
 
 pub mod adopt;
 pub mod integrity;
+mod locks;
 pub mod purge;
 mod truncate;
 
-use crate::disk::{Directories, DiskRef, Entry, Lock, OpenMode};
+use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};
 use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
 use crate::recovery::copy_ahead::CopyAhead;
@@ -19,6 +20,7 @@ use crate::recovery::{
 use crate::snapshot::{SnapshotEnd, SnapshotReader, SnapshotWriter};
 use crate::store::adopt::finish_adopting;
 use crate::store::integrity::Inventory;
+use crate::store::locks::DirectoryLocks;
 use crate::txn_log::directory::{LogDirectory, Mismatch};
 use crate::txn_log::index::LogIndex;
 use crate::txn_log::reader::LogFile;
@@ -30,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 /// The file beside `version-2` by which an operator confirms that an empty or new database is meant
 /// to be used.
@@ -73,7 +76,7 @@ pub struct Store {
     index: LogIndex,
     epochs: EpochFiles,
     inventory: Inventory,
-    locks: Vec<Lock>,
+    locks: DirectoryLocks,
 }
 
 impl Store {
@@ -127,10 +130,11 @@ impl Store {
         let (snapshots, logs) = (directories.snapshots(), directories.logs());
         make_directories(disk, directories, options)?;
         check_places(disk, directories)?;
-        let mut locks = vec![lock(disk, &logs)?];
-        if snapshots != logs {
-            locks.push(lock(disk, &snapshots)?);
-        }
+        let held = DataDirectories::hold(disk, directories);
+        let held = Arc::new(held.map_err(|error| OpenError::Io(snapshots.clone(), error))?);
+        let disk = &(held.clone() as DiskRef);
+        let locks = DirectoryLocks::acquire(disk, directories)?;
+        held.remember_state_files(false);
         // Staged files have temporary names. If they were removed first, a crash in the middle of
         // an adoption would lose the new history after part of the old one was set aside.
         finish_adopting(disk, directories)
@@ -159,7 +163,7 @@ impl Store {
         let mut recovered = recovery::recover_in(&place, options, foreign, load)?;
         repair(disk, &logs, &mut recovered, ahead)
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
-        recovered.history.notes.extend(locks.iter().filter_map(|lock| lock.warning.clone()));
+        recovered.history.notes.extend(locks.warnings());
         if is_initialized {
             recovered.history.notes.push(
                 "Initialize file found, an empty database will not block voting participation"
@@ -211,7 +215,7 @@ impl Store {
             index: LogIndex::default(),
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
                 .with(log_directory),
-            inventory: Inventory::default(),
+            inventory: Inventory::new(held),
             locks,
         };
         store.index.reset(last);
@@ -420,6 +424,11 @@ impl Store {
         let has_hole =
             snapshots.any(|entry| names::snapshot_zxid(&entry.name).is_some_and(is_missing));
         Ok((!has_hole).then_some((after, replay)))
+    }
+
+    /// The directories, for other files that belong in them.
+    pub fn data_directories(&self) -> &Arc<DataDirectories> {
+        &self.inventory.directories
     }
 
     /// The epoch files.
@@ -633,17 +642,6 @@ fn check_places(disk: &DiskRef, directories: &Directories) -> Result<(), OpenErr
         )));
     }
     Ok(())
-}
-
-pub(crate) fn lock(disk: &DiskRef, directory: &Path) -> Result<Lock, OpenError> {
-    match disk.lock(&directory.join(names::LOCK)) {
-        Ok(Some(lock)) => Ok(lock),
-        Ok(None) => Err(OpenError::InUse(directory.to_owned())),
-        Err(error) => Err(OpenError::Directory(format!(
-            "Cannot write to directory {}: {error}",
-            directory.display()
-        ))),
-    }
 }
 
 fn remove_temporaries(disk: &DiskRef, directory: &Path) -> io::Result<()> {

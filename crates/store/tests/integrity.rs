@@ -4,12 +4,17 @@ mod common;
 
 use common::{options, payload, write_snapshot};
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::DirectoryWarning;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
-use oxkeeper_store::store::integrity::{verify, verify_unopened};
+use oxkeeper_store::snapshot::SnapshotEnd;
+use oxkeeper_store::store::integrity::{
+    RepairedServer, TreeState, repair, verify, verify_unopened,
+};
 use oxkeeper_store::txn_log::directory::LogDirectory;
 use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
 use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
@@ -19,8 +24,6 @@ const SNAPSHOT: &str = "snapshot.2";
 /// Ends an epoch, so that no zxid shows its absence.
 const CLOSED: &str = "log.3";
 const OPEN: &str = "log.100000001";
-/// Stands for the directory that appears when a volume is unmounted.
-const MOUNT_POINT: &str = "mount point";
 const LAST: Zxid = Zxid(0x1_0000_0002);
 
 struct Running {
@@ -41,9 +44,11 @@ fn open(top: &TempDir) -> Store {
 impl Running {
     fn start() -> Self {
         let top = tempfile::tempdir().unwrap();
-        fs::create_dir(top.path().join(MOUNT_POINT)).unwrap();
         let mut store = open(&top);
         store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
+        fs::write(top.path().join("data/myid"), "1\n").unwrap();
+        fs::write(top.path().join("data/version-2/oxkeeper.members"), "server.1\n").unwrap();
+        store.data_directories().remember_state_files(true);
         write_snapshot(&mut store, Zxid(0), Compression::None, 200).unwrap();
         let mut log = store.txn_log(options()).unwrap();
         for first in [1, 3, LAST.0 - 1] {
@@ -64,15 +69,26 @@ impl Running {
         if name.contains("log.") { both.logs() } else { both.snapshots() }.join(name)
     }
 
+    /// Returns the outcome, and whether writes are held afterwards.
+    fn try_repair(&mut self, state: TreeState) -> (io::Result<()>, bool) {
+        let mut server = Server { store: &self.store, log: &mut self.log, state, is_held: false };
+        (repair(&self.store, &mut server), server.is_held)
+    }
+
     fn repair(&mut self) {
-        let store = self.store.get_mut().unwrap();
-        store.reclaim_directories().unwrap();
-        self.log.roll().unwrap();
-        let damage = store.check().unwrap();
-        store.prepare_repair(&damage, LAST).unwrap();
-        write_snapshot(store, LAST, Compression::None, 200).unwrap();
-        store.finish_repair(&damage).unwrap();
+        let (outcome, is_held) = self.try_repair(TreeState::Serving(LAST));
+        outcome.unwrap();
+        assert!(!is_held);
         assert_eq!(verify(&self.store).unwrap(), []);
+    }
+
+    fn obstacle(&mut self) -> String {
+        self.try_repair(TreeState::Serving(LAST)).0.unwrap_err().to_string()
+    }
+
+    fn shell(&self, script: &str) {
+        let mut command = std::process::Command::new("sh");
+        assert!(command.args(["-ec", script]).current_dir(&self.top).status().unwrap().success());
     }
 
     fn crash_and_start(self) -> (Store, TempDir) {
@@ -80,6 +96,33 @@ impl Running {
         let store = open(&self.top);
         store.epochs().load_alone(store.found(), store.logged()).unwrap();
         (store, self.top)
+    }
+}
+
+struct Server<'a> {
+    store: &'a Mutex<Store>,
+    log: &'a mut TxnLog,
+    state: TreeState,
+    is_held: bool,
+}
+
+impl RepairedServer for Server<'_> {
+    fn hold_writes(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    fn roll_log(&mut self) -> io::Result<()> {
+        self.log.roll().map(drop).map_err(io::Error::other)
+    }
+
+    fn record_committed(&mut self) {}
+
+    fn settle(&mut self) -> io::Result<TreeState> {
+        Ok(self.state)
+    }
+
+    fn take_snapshot(&mut self, _: TreeState) -> io::Result<()> {
+        write_snapshot(&mut self.store.lock().unwrap(), LAST, Compression::None, 200)
     }
 }
 
@@ -157,12 +200,11 @@ fn no_diff_crosses_a_gap_that_a_new_epoch_hides() {
 }
 
 #[test]
-fn nothing_is_repaired_beside_foreign_files_or_in_another_place() {
-    let server = Running::start();
-    let obstacle = || server.store().reclaim_directories().unwrap_err().to_string();
+fn nothing_is_repaired_beside_foreign_files() {
+    let mut server = Running::start();
     for later in ["snapshot.200000000", "log.200000001"] {
         fs::write(server.path(later), "foreign").unwrap();
-        assert!(verify(&server.store).is_err() && obstacle().contains(later));
+        assert!(verify(&server.store).is_err() && server.obstacle().contains(later));
         fs::remove_file(server.path(later)).unwrap();
     }
 
@@ -172,15 +214,10 @@ fn nothing_is_repaired_beside_foreign_files_or_in_another_place() {
     while created().is_some_and(|created| created <= now) {
         replace_by_copy(&restored);
     }
-    server.store().reclaim_directories().expect("no start reads an obsolete snapshot");
+    // No start reads an obsolete snapshot.
+    server.repair();
     fs::remove_file(server.path(SNAPSHOT)).unwrap();
-    assert!(created().is_none() || obstacle().contains("snapshot.0"));
-
-    let log = directories(&server.top).log;
-    fs::rename(&log, log.with_file_name("volume")).unwrap();
-    fs::rename(log.with_file_name(MOUNT_POINT), &log).unwrap();
-    assert!(obstacle().contains("unmounted"));
-    assert_eq!(fs::read_dir(log).unwrap().count(), 0);
+    assert!(created().is_none() || server.obstacle().contains("snapshot.0"));
 }
 
 #[test]
@@ -220,7 +257,7 @@ fn removed_files_are_copied_back() {
     let before = read();
     for removed in [&paths[..], &paths[1..], &paths[..1]] {
         removed.iter().for_each(|path| fs::remove_file(path).unwrap());
-        server.store().copy_back().unwrap();
+        server.try_repair(TreeState::Uncommitted).0.unwrap();
         assert!(read() == before && verify(&server.store).unwrap().is_empty());
     }
     assert_eq!(server.crash_and_start().0.found().last, LAST);
@@ -228,10 +265,10 @@ fn removed_files_are_copied_back() {
 
 #[test]
 fn a_replaced_lock_file_is_locked_again() {
-    let server = Running::start();
+    let mut server = Running::start();
     let lock = server.path("oxkeeper.lock");
     replace_by_copy(&lock);
-    server.store().reclaim_directories().unwrap();
+    server.repair();
     assert!(RealDisk::shared().lock(&lock).unwrap().is_none());
 }
 
@@ -242,13 +279,13 @@ fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
     server.log.sync().unwrap();
     fs::write(server.path(OPEN), backup).unwrap();
-    let obstacle = server.store().reclaim_directories().unwrap_err().to_string();
+    let obstacle = server.obstacle();
     assert!(obstacle.contains("did not write") && obstacle.contains(OPEN), "{obstacle}");
 
     // A member goes on with its record, unless that was removed for the restore.
-    assert!(!server.store().is_displaced());
+    assert!(!server.store().is_displaced(true));
     fs::remove_file(server.path("oxkeeper.epochs")).unwrap();
-    assert!(server.store().is_displaced());
+    assert!(server.store().is_displaced(true));
 }
 
 #[test]
@@ -258,22 +295,13 @@ fn an_old_log_that_is_put_back_blocks_no_repair() {
     fs::remove_file(&path).unwrap();
     server.repair();
     fs::write(&path, archived).unwrap();
-    // File times are coarse.
-    let now = std::time::SystemTime::now();
-    while path.metadata().unwrap().created().is_ok_and(|created| created <= now) {
-        replace_by_copy(&path);
-    }
-    server.store().reclaim_directories().unwrap();
+    server.repair();
 }
 
 #[test]
 fn a_complete_copy_of_the_open_log_blocks_no_repair() {
     let mut server = Running::start();
-    let (path, now) = (server.path(OPEN), std::time::SystemTime::now());
-    replace_by_copy(&path);
-    while path.metadata().unwrap().created().is_ok_and(|created| created <= now) {
-        replace_by_copy(&path);
-    }
+    replace_by_copy(&server.path(OPEN));
     server.repair();
     server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
     server.log.sync().unwrap();
@@ -281,27 +309,81 @@ fn a_complete_copy_of_the_open_log_blocks_no_repair() {
 }
 
 #[test]
-fn removed_ancestors_are_created_again() {
-    let top = tempfile::tempdir().unwrap();
-    let removed = top.path().join("zookeeper");
-    let both = Directories { data: removed.join("data"), log: removed.join("log") };
-    let opened =
-        Store::open_with(&RealDisk::shared(), &both, &OpenOptions::default(), read_opaque_body);
-    let mut store = opened.unwrap().store;
-    for _ in 0..2 {
-        fs::remove_dir_all(&removed).unwrap();
-        store.reclaim_directories().unwrap();
-        assert!(both.snapshots().is_dir() && both.logs().is_dir());
-    }
-
-    // Only its birth time tells a new directory from a mount point. File times are coarse.
-    let now = std::time::SystemTime::now();
-    while let Ok(created) = removed.metadata().unwrap().created() {
-        if created > now {
-            store.reclaim_directories().unwrap();
-            return assert!(both.snapshots().is_dir() && both.logs().is_dir());
+fn each_state_file_is_written_again_without_a_snapshot() {
+    let mut server = Running::start();
+    let own = ["oxkeeper.members", "oxkeeper.epochs", "oxkeeper.logdir"];
+    for name in own.into_iter().chain(["acceptedEpoch", "currentEpoch", "../myid"]) {
+        let before = fs::read(server.path(name)).unwrap();
+        for command in ["rm", ": >"] {
+            server.shell(&format!("{command} data/version-2/{name}"));
+            assert_eq!(server.store().check().unwrap().len(), 1, "{command} {name}");
+            server.repair();
+            assert_eq!(fs::read(server.path(name)).unwrap(), before, "{command} {name}");
         }
-        fs::remove_dir_all(&removed).and_then(|()| fs::create_dir(&removed)).unwrap();
+    }
+    assert!(!server.path("snapshot.100000002").exists());
+}
+
+#[test]
+fn an_edited_state_file_is_not_overwritten() {
+    let mut server = Running::start();
+    server.shell("echo 7 >data/myid");
+    server.repair();
+    server.shell("echo server.7 >data/version-2/oxkeeper.members");
+    assert!(server.obstacle().contains("did not write"));
+    server.shell("grep -q 7 data/myid; grep -q 7 data/version-2/oxkeeper.members");
+}
+
+#[test]
+fn new_files_follow_a_moved_directory() {
+    for (data, log) in [("data", "log"), ("data/version-2", "log/version-2")] {
+        let mut server = Running::start();
+        server.shell(&format!("mv {data} a; mv {log} b; mkdir {data}"));
+        assert!(matches!(server.store().warning(), Some(DirectoryWarning::Moved(..))));
+        assert_eq!(server.store().check().unwrap(), []);
+
+        server.shell("find a b -type f -delete");
+        server.repair();
+        server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+        server.log.sync().unwrap();
+        server.store().epochs().set_accepted(2).unwrap();
+
+        server.shell(&format!("rmdir {data}; test ! -e {log}; mv a {data}; mv b {log}"));
+        assert_eq!(server.store().warning(), None);
+        assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"2");
+        assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+    }
+}
+
+#[test]
+fn a_log_that_was_moved_out_is_lost() {
+    let server = Running::start();
+    server.shell(&format!("mv log/version-2/{OPEN} log"));
+    assert_eq!(server.store().lost_log().unwrap(), Some(Zxid(LAST.0 - 1)));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
+    for (script, reason, place) in [
+        ("rm -r data", "its parent", ""),
+        ("rm -r data; mkdir data", "its parent", "data"),
+        ("rm -r data/version-2; mkdir data/version-2", "replaced", "data/version-2"),
+        ("mv data/version-2 old; rm -r old", "moved", "data"),
+    ] {
+        let mut server = Running::start();
+        server.shell(script);
+        let (outcome, is_held) = server.try_repair(TreeState::Serving(LAST));
+        let obstacle = outcome.unwrap_err().to_string();
+        assert!(is_held && obstacle.contains(reason), "{script}: {obstacle}");
+        assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{script}");
+
+        let saved = server.store().rescue(LAST, |mut writer| {
+            writer.write_all(&common::body(LAST, 200))?;
+            writer.finish(SnapshotEnd::default())
+        });
+        let expected = server.top.path().join(place).join("oxkeeper.rescue.snapshot.100000002");
+        assert!(saved.unwrap() == expected && expected.exists(), "{script}");
     }
 }
 

@@ -220,6 +220,47 @@ fn a_log_rolls_by_size_and_on_demand() {
 }
 
 #[test]
+fn only_consecutive_zxids_are_appended() {
+    const EPOCH: i64 = 1 << 32;
+    for (next, is_valid) in [
+        ([2, 3], true),
+        ([2, EPOCH + 1], true),
+        ([3, 4], false),
+        ([2, 4], false),
+        ([1, 2], false),
+        ([2, EPOCH + 2], false),
+    ] {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        log.append(&[payload(1, b"a")]).unwrap();
+        log.close_file().unwrap();
+        assert_eq!(log.append(&next.map(|zxid| payload(zxid, b"b"))).is_ok(), is_valid, "{next:?}");
+        disk.crash();
+        assert_eq!(open(&disk).unwrap().last_zxid.0, if is_valid { next[1] } else { 1 });
+    }
+}
+
+#[test]
+fn the_open_log_continues_if_the_next_cannot_be_created() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    log.append(&[payload(1, b"a")]).unwrap();
+    for (zxid, capacity) in [(2, Some(disk.used_bytes())), (3, None)] {
+        disk.set_capacity(capacity);
+        log.roll_if_possible().unwrap();
+        log.append(&[payload(zxid, b"b")]).unwrap();
+        log.sync().unwrap();
+    }
+    disk.lose_unsynced();
+    let opened = open(&disk).unwrap();
+    assert_eq!(opened.last_zxid, Zxid(3));
+    assert_eq!(
+        [1, 2, 3].map(|first| opened.store.logged().has_log(Zxid(first))),
+        [true, false, true]
+    );
+}
+
+#[test]
 fn after_a_failed_sync_nothing_is_written_or_synced_again() {
     for nth in 0..3 {
         let disk = SimDisk::new();

@@ -21,7 +21,7 @@ const SNAPSHOTS: &str = "/data/version-2";
 pub struct ConfigFiles {
     /// The servers in zoo.cfg or its dynamic file at the start.
     pub listed: Config,
-    disk: DiskRef,
+    pub disk: DiskRef,
     dynamic: DynamicConfigFiles,
     copy: ConfigCopy,
     is_read_only: bool,

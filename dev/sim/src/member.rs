@@ -1,6 +1,8 @@
 //! The process of a member: `Core`, `Front`s, tree and ledger, connected as in `server`, with the
 //! work of its threads split into steps that the world calls in any order.
 
+mod repair;
+
 use crate::config_files::ConfigFiles;
 use crate::machine::{
     self, Death, Entry, MAX_LENGTH, PRE_ALLOC_BYTES, Snapshotting, Start, core_options, schemes,
@@ -186,6 +188,7 @@ pub struct Member {
     pub keeps_clients: bool,
     /// The number of snapshots finished in this life.
     pub snapshots: usize,
+    pub repairs: repair::Repairs,
     /// When it records the last committed transaction again.
     remembers_at_ms: u64,
 }
@@ -207,7 +210,7 @@ impl Member {
         was_more: bool,
         handed: Option<&State>,
     ) -> Result<(Self, Start), Death> {
-        let (files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
+        let (mut files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
         let (store, mut tree, mut begun) = machine::open_to(
             disk,
             &OpenOptions { autocreate_database: !was_more, ..OpenOptions::default() },
@@ -246,6 +249,7 @@ impl Member {
             ..options.of_peer(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
+        files.disk = store.data_directories().clone();
         let store = Arc::new(Mutex::new(store));
         let log = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
@@ -307,6 +311,7 @@ impl Member {
             ticked_base_ms: 0,
             keeps_clients: false,
             snapshots: 0,
+            repairs: repair::Repairs::default(),
             remembers_at_ms: now.mono_ms + REMEMBERED_EACH_MS,
         };
         member.handle(now, Vec::new());
@@ -493,10 +498,7 @@ impl Member {
         }
         if now.mono_ms >= self.remembers_at_ms {
             self.remembers_at_ms = now.mono_ms + REMEMBERED_EACH_MS;
-            let has_lost_logs = self.lock().lost_log().is_ok_and(|log| log.is_some());
-            if has_lost_logs {
-                let _ = self.snapshot_now();
-            }
+            self.repair_files();
             self.remember();
         }
     }
@@ -612,7 +614,11 @@ impl Member {
     }
 
     fn write(&mut self, now: Now, entries: Vec<Entry>) -> Result<(), Death> {
-        match self.ledger.append(&entries) {
+        let appended = match self.repairs.holds_writes {
+            true => Err(AppendError::NoFile(String::new())),
+            false => self.ledger.append(&entries),
+        };
+        match appended {
             Ok(()) => {}
             Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
                 // The batch is tried again when there is space. Nothing is acknowledged meanwhile.
@@ -645,6 +651,7 @@ impl Member {
             self.handle(now, vec![Input::Done { step }]);
             return Ok(());
         }
+        self.repair_files();
         if matches!(
             step,
             DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
@@ -718,19 +725,6 @@ impl Member {
     /// Serialises the tree for a learner.
     pub fn stream_snapshot(&mut self) -> oxkeeper_ledger::SnapshotStream {
         oxkeeper_ledger::SnapshotStream::buffered(&mut self.tree)
-    }
-
-    /// Writes a whole snapshot.
-    ///
-    /// # Errors
-    /// When a snapshot is in progress, the member neither serves nor leads, or the disk fails.
-    pub fn snapshot_now(&mut self) -> std::io::Result<()> {
-        if !(self.is_serving || self.core.peer().role() == Role::Leading) || self.snapshot.is_some()
-        {
-            return Err(std::io::ErrorKind::ResourceBusy.into());
-        }
-        self.snapshots += 1;
-        machine::first_snapshot(&mut self.store.lock().expect("one thread"), &mut self.tree)
     }
 
     fn lock(&self) -> MutexGuard<'_, Store> {

@@ -66,6 +66,7 @@ pub fn disk(disk: &SimDisk) -> DiskRef {
         Mutant::LogNotNamed,
         Mutant::PageCacheTrusted,
         Mutant::OldFilesStay,
+        Mutant::RepairNotSynced,
     ];
     match mutants.into_iter().any(mutant::is) {
         true => Arc::new(LossyDisk { disk: disk.clone(), has_fsynced_log: Arc::default() }),
@@ -100,6 +101,7 @@ impl Disk for LossyDisk {
             file: self.disk.open(path, mode)?,
             is_log: name.contains("log."),
             is_snapshot: name.contains("snapshot."),
+            is_of_repair: name.ends_with(".copy-back") || name.ends_with(".state"),
             is_read_only: mode == OpenMode::Read,
             is_truncated: AtomicBool::new(false),
             has_fsynced_log: self.has_fsynced_log.clone(),
@@ -135,6 +137,7 @@ struct LossyFile {
     file: FileRef,
     is_log: bool,
     is_snapshot: bool,
+    is_of_repair: bool,
     is_read_only: bool,
     /// The last change has made the file shorter.
     is_truncated: AtomicBool,
@@ -162,6 +165,7 @@ impl DiskFile for LossyFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let is_lost = (mutant!(SnapshotNotSynced) && self.is_snapshot)
+            || (mutant!(RepairNotSynced) && self.is_of_repair)
             || (mutant!(CutNotSynced) && self.is_log && self.is_truncated.load(Relaxed))
             || (mutant!(PageCacheTrusted) && self.is_log && self.is_read_only);
         if is_lost {

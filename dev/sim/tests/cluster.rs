@@ -22,6 +22,8 @@ const FLOORS: &[(&str, usize)] = &[
     ("SNAP", 4),
     ("NEWLEADER", 200),
     ("after a cut", 6),
+    ("repair", 2),
+    ("after a repair", 2),
     ("rename acceptedEpoch", 60),
     ("rename currentEpoch", 30),
     ("rename currentEpoch.tmp", 6),

@@ -41,7 +41,7 @@ fn faults(bug: Mutant) -> Option<ClusterFaults> {
     let rates: &[(FaultKind, u64)] = match bug {
         Mutant::OwnerForgotten => &[(FaultKind::Errand, 100), (FaultKind::Reset, 2000)],
         Mutant::KeptOverSnapshot => &[(FaultKind::Reset, 150)],
-        Mutant::SnapKeptInMemory => &[(FaultKind::Files, 60)],
+        Mutant::SnapKeptInMemory | Mutant::RepairNotSynced => &[(FaultKind::Files, 60)],
         Mutant::StaleReportCounts => &[(FaultKind::Cut, 100), (FaultKind::Slow, 150)],
         Mutant::NewcomerCounts | Mutant::GapVotes => {
             &[(FaultKind::Files, 150), (FaultKind::Kill, 800), (FaultKind::Cut, 800)]

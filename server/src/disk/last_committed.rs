@@ -22,7 +22,7 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
     let store = unpoisoned(services.store.lock());
     // The data directory was replaced. Writing our record into it would make a restored backup
     // appear to have lost transactions.
-    if store.is_displaced() {
+    if store.is_displaced(services.config.ensemble.is_some()) {
         return last;
     }
     let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());

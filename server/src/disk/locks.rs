@@ -62,6 +62,10 @@ impl Disk for LockingDisk {
         self.disk.exists(path)
     }
 
+    fn is_real(&self) -> bool {
+        true
+    }
+
     fn identity(&self, path: &Path) -> io::Result<Identity> {
         self.disk.identity(path)
     }

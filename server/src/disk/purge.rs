@@ -10,7 +10,7 @@ use log::{info, warn};
 use oxkeeper_java_text::{JavaDateTime, Zone};
 use oxkeeper_store::disk::is_release_queue_full;
 use oxkeeper_store::snapshot::read_back;
-use oxkeeper_store::{Pace, RealDisk};
+use oxkeeper_store::{DiskRef, Pace};
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -31,6 +31,7 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     let services = &dispatcher.services;
     let keep = services.config.storage.autopurge_snap_retain_count as usize;
     let store = || unpoisoned(services.store.lock());
+    let disk: DiskRef = services.data.clone();
     let mut pacer = Pacer::new(dispatcher);
     let mut pause = || match services.is_stopping() {
         true => Err(io::Error::other("the server is shutting down")),
@@ -38,7 +39,7 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     };
     loop {
         let Some(unread) = store().unread(keep)? else { break };
-        let outcome = read_back(&RealDisk::shared(), &unread.path, &mut || pause().map(drop));
+        let outcome = read_back(&disk, &unread.path, &mut || pause().map(drop));
         // An interrupted verification says nothing about the file.
         pause()?;
         store().note_read(unread, outcome.map(drop));
@@ -49,9 +50,10 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
         while pause()? == Pace::Background && is_release_queue_full() {
             std::thread::sleep(RELEASE_POLL_INTERVAL);
         }
-        let at = path.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
+        let shown = services.data.current_path(path);
+        let at = shown.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
         store().remove_obsolete(&obsolete, path)?;
-        info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, path.display());
+        info!("Removing file: {}\t{}", JavaDateTime { at, zone: &zone }, shown.display());
         std::thread::sleep(LOCK_GAP);
     }
     Ok(())

@@ -66,6 +66,10 @@ impl RestoreRequest {
 /// # Errors
 /// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
+    // The restart that installs the snapshot opens the configured paths.
+    if let Some(warning) = services.data.warning() {
+        return Err(io::Error::other(warning.to_string()));
+    }
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::is_closer;
 use oxkeeper_replica::front::session_listener::{SessionEvent, SessionListener};
 use oxkeeper_store::session_notes::{Client, FILE_BYTES, Fact, Note, Queue, Writer};
-use oxkeeper_store::{RealDisk, names};
+use oxkeeper_store::{DiskRef, names};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ pub fn run(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
     // Beside the logs, so that the same permissions guard both.
     let directory = services.config.log_dir();
-    let mut writer = Writer::new(&RealDisk::shared(), &directory, FILE_BYTES);
+    let mut writer = Writer::new(&(services.data.clone() as DiskRef), &directory, FILE_BYTES);
     let is_open = |session| dispatcher.tree().session_timeout_ms(session).is_some();
     let mut has_warned = false;
     let mut ends = services.earlier_connections_end_ms.map(|end_ms| writer.missing_ends(end_ms));

@@ -194,7 +194,8 @@ impl Snapshots {
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
         drop(replaced_znodes);
         if let Some(done) = done {
-            let path = dispatcher.services.config.snapshot_path(zxid);
+            let Services { config, data, .. } = &*dispatcher.services;
+            let path = data.current_path(&config.snapshot_path(zxid));
             let outcome = written
                 .as_ref()
                 .map(|_| (zxid, path))

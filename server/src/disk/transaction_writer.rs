@@ -12,8 +12,8 @@ pub use pausing::PausedWriter;
 
 use self::rollback::RollbackSnapshot;
 use self::waiting::{Appended, Stopped};
-use crate::disk::integrity;
 use crate::disk::snapshots::{Begun, SnapshotRequests};
+use crate::disk::{integrity, repair};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
 use crate::dispatch::log_work::{Backlog, LogEntry, LogWork};
@@ -343,14 +343,19 @@ impl TransactionWriter {
             dispatcher.handle(now, [Input::Done { step }]);
             return Ok(());
         }
+        let replaces_tree = matches!(
+            step,
+            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
+        );
+        // These change several files, and cannot be repeated once they have begun.
+        if replaces_tree || self.ledger.is_staging() {
+            dispatcher.services.data.check_permissions()?;
+        }
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
         let received = links.and_then(|links| unpoisoned(links.received.lock()).take());
-        if matches!(
-            step,
-            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
-        ) {
-            // These may replace the tree that a snapshot is being written from.
+        if replaces_tree {
+            // A snapshot may be reading the old tree.
             self.snapshots.cancel();
         }
         let applied = dispatcher.tree().last_zxid();
@@ -389,10 +394,8 @@ impl TransactionWriter {
         }
         let Some(damage) = integrity::first_damage(&self.dispatcher) else { return };
         integrity::report(&self.dispatcher, &damage);
-        if let Err(failure) = self.ledger.log().roll() {
-            die(&failure.0);
-        }
-        if let Err(error) = integrity::repair_without_quorum(&self.dispatcher, &self.snapshots) {
+        let log = Some(self.ledger.log());
+        if let Err(error) = repair::run(&self.dispatcher, &self.snapshots, log) {
             warn!("Cannot repair the data files before joining the quorum: {error}");
         }
     }

@@ -8,8 +8,8 @@ mod progress;
 use crate::system::locks::unpoisoned;
 use oxkeeper_config::EnsembleConfig;
 use oxkeeper_monitor::health::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Health, HealthHistory, SyncFacts,
-    assess,
+    ClockFacts, Contact, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, Health,
+    HealthHistory, SyncFacts, assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
@@ -53,6 +53,7 @@ pub struct HealthObservations {
     /// 0 while the disk has free space.
     disk_full_since_ms: AtomicU64,
     file_corruption: Mutex<Option<FileCorruption>>,
+    directory_problem: Mutex<Option<DirectoryProblem>>,
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<SyncFacts>,
@@ -102,6 +103,7 @@ impl HealthObservations {
             leader_heard_ms: AtomicU64::new(0),
             disk_full_since_ms: AtomicU64::new(0),
             file_corruption: Mutex::default(),
+            directory_problem: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
             clock: Mutex::default(),
@@ -148,6 +150,14 @@ impl HealthObservations {
 
     pub fn set_file_damage(&self, damage: FileCorruption) {
         *unpoisoned(self.file_corruption.lock()) = Some(damage);
+    }
+
+    pub fn directory_problem(&self) -> Option<DirectoryProblem> {
+        unpoisoned(self.directory_problem.lock()).clone()
+    }
+
+    pub fn set_directory_problem(&self, problem: Option<DirectoryProblem>) {
+        *unpoisoned(self.directory_problem.lock()) = problem;
     }
 
     pub fn fsyncs(&self, threshold_ms: u64) -> SyncFacts {

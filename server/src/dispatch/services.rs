@@ -15,6 +15,7 @@ use oxkeeper_replica::meter::PathLog;
 use oxkeeper_replica::request::Now;
 use oxkeeper_replica::sessions::Reports;
 use oxkeeper_store::Store;
+use oxkeeper_store::disk::DataDirectories;
 use oxkeeper_zab::membership::Membership;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -29,6 +30,8 @@ pub struct Services {
     /// If `audit.enable` is set.
     pub audit: Option<Arc<AuditLog>>,
     pub store: Arc<Mutex<Store>>,
+    /// The way to every file in the data directories, which may have been moved since startup.
+    pub data: Arc<DataDirectories>,
     /// Records for `oxkeeper history` being written to disk.
     pub session_notes: Arc<oxkeeper_store::session_notes::Queue>,
     /// When the connections of the previous process count as ended. `None` after a reload, which
@@ -69,6 +72,7 @@ impl Services {
         store: Arc<Mutex<Store>>,
     ) -> Self {
         let now_ms = clock::now_ms();
+        let data = crate::system::locks::unpoisoned(store.lock()).data_directories().clone();
         Self {
             status: SharedStatus::new(if config.ensemble.is_some() {
                 Status::Joining
@@ -101,6 +105,7 @@ impl Services {
             schemes,
             metrics,
             store,
+            data,
         }
     }
 

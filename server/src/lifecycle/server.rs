@@ -381,7 +381,7 @@ impl Opened {
             zeros,
             seed: now.wall_ms as u64,
             replayed,
-            dynamic_files: services.config.dynamic_files(),
+            dynamic_files: services.config.dynamic_files(services.data.clone()),
         };
         to_log
             .send(writer)
@@ -489,6 +489,9 @@ impl Server {
         threads.join();
         last_committed::record(&dispatcher, None);
         let last = dispatcher.tree().last_zxid();
+        if let Some(warning) = unpoisoned(services.store.lock()).warning() {
+            warn!("Check dataDir and dataLogDir before the next start: {warning}");
+        }
         let damage = unpoisoned(services.store.lock()).check();
         match damage.as_deref() {
             Ok([]) => {

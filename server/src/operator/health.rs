@@ -63,6 +63,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         over_budget_since_ms: dispatcher.reactors[0].limits.unsent.exceeded_since_ms(now.mono_ms),
         disk_full_since_ms: notes.disk_full_since_ms(),
         file_corruption: notes.file_corruption(),
+        directory_problem: notes.directory_problem(),
         is_log_held: dispatcher.services.log_gate.is_blocked(),
         write_waits_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),

@@ -59,10 +59,11 @@ impl Membership {
             return Ok(None);
         };
         let snap_dir = services.config.snap_dir();
-        auto_reconfig::note_start(&snap_dir)
+        let data = services.data.clone();
+        auto_reconfig::note_start(&*data, &snap_dir)
             .map_err(|error| Failure::unexpected(format!("{}: {error}", snap_dir.display())))?;
         let note_stop = move || {
-            if let Err(error) = auto_reconfig::note_stop(&snap_dir) {
+            if let Err(error) = auto_reconfig::note_stop(&*data, &snap_dir) {
                 warn!("Cannot record the epoch at shutdown in {}: {error}", snap_dir.display());
             }
         };

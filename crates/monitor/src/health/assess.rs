@@ -426,6 +426,14 @@ fn output_backlog(facts: &Facts) -> Option<Draft> {
 }
 
 fn files(facts: &Facts) -> Option<Draft> {
+    if let Some(problem) = &facts.directory_problem
+        && facts.file_corruption.as_ref().is_none_or(|damage| damage.repair == Repair::Done)
+    {
+        // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
+        let what = format!("the configured data directory is unusable: {}", problem.what);
+        let draft = Draft::new(Kind::FilesDamaged, Severity::Warning, what, problem.remedy);
+        return Some(draft.since(problem.since_ms));
+    }
     let FileCorruption { what, since_ms, repair } =
         facts.file_corruption.as_ref().filter(|damage| damage.is_reported(facts.now.mono_ms))?;
     // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
@@ -655,6 +663,7 @@ mod tests {
             over_budget_since_ms: None,
             disk_full_since_ms: None,
             file_corruption: None,
+            directory_problem: None,
             is_log_held: false,
             write_waits_since_ms: None,
             usages: Vec::new(),

@@ -40,6 +40,17 @@ pub enum Repair {
     Done,
 }
 
+/// A data directory was moved or cannot be accessed. No data is known to be lost.
+#[derive(Clone, Debug)]
+pub struct DirectoryProblem {
+    /// The path, and what happened to it.
+    pub what: String,
+    /// What the operator can do.
+    pub remedy: &'static str,
+    /// When it was found.
+    pub since_ms: u64,
+}
+
 /// Everything that the health checks examine.
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -68,6 +79,8 @@ pub struct Facts {
     pub disk_full_since_ms: Option<u64>,
     /// The latest damage to the data files.
     pub file_corruption: Option<FileCorruption>,
+    /// Why a restart might not reach the data files.
+    pub directory_problem: Option<DirectoryProblem>,
     /// Whether writes are stopped because the log is lost or not writable.
     pub is_log_held: bool,
     /// Since when a write has waited while none was committed here.

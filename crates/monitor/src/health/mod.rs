@@ -16,8 +16,8 @@ pub use assess::{
     member_files_text,
 };
 pub use facts::{
-    ClockFacts, Contact, EnsembleFacts, Facts, FileCorruption, Limit, Repair, ServiceFacts,
-    SyncFacts, Usage,
+    ClockFacts, Contact, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, Limit, Repair,
+    ServiceFacts, SyncFacts, Usage,
 };
 pub use ports::{Port, PortTls};
 pub use text::shown_time;
@@ -45,8 +45,8 @@ macro_rules! kinds {
 kinds! {
     Stopping        "stopping"       "The server is shutting down.";
     Starting        "starting"       "The server is loading its data.";
-    FilesDamaged    "files-damaged"  "Files needed for recovery were removed or corrupted while \
-                                      the server was running.";
+    FilesDamaged    "files-damaged"  "Files needed for recovery were removed, corrupted, moved or \
+                                      made inaccessible while the server was running.";
     DiskFull        "disk-full"      "The transaction log disk is full.";
     ReactorStalled  "reactor-stalled" "A client I/O thread is stalled.";
     WritesStalled   "writes-stalled" "Writes are stalled.";

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Replaces a small file atomically and durably: writes a temporary file, fsyncs and renames it,
 /// and fsyncs the directory.
-pub(crate) fn write_atomically(
+pub fn write_atomically(
     disk: &DiskRef,
     directory: &Path,
     name: &str,
@@ -67,4 +67,18 @@ pub(crate) fn put_in_place(
     // Callers rely on this fsync for the order of their writes.
     disk.rename(temporary, &directory.join(name))?;
     disk.sync_directory(directory)
+}
+
+/// Moves a corrupt file, if it exists, out of the way of its replacement.
+pub(crate) fn set_aside_corrupt(disk: &DiskRef, path: &Path) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().display();
+    let mut copies = 0;
+    while disk.exists(path)? {
+        copies += 1;
+        let aside = format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX);
+        if !disk.exists(&path.with_file_name(&aside))? {
+            disk.rename(path, &path.with_file_name(aside))?;
+        }
+    }
+    Ok(())
 }

@@ -1,12 +1,14 @@
-//! The machine's file system.
+//! The machine's file system, seen from the working directory or from an open directory.
 
 use super::{
     Disk, DiskFile, DiskRef, Entry, FileRef, Identity, Lock, OpenMode, is_no_space, release,
 };
 use crate::names;
+use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Once};
@@ -23,31 +25,80 @@ impl RealDisk {
     }
 }
 
-impl Disk for RealDisk {
+/// An open directory. As a [`Disk`] it takes relative paths, which stay valid when it is renamed.
+pub(super) struct OpenDirectory {
+    pub file: fs::File,
+    /// Other users have access, so new files are private and never follow a link.
+    pub is_shared: bool,
+}
+
+impl OpenDirectory {
+    pub fn open_in(root: &impl Root, path: &Path) -> io::Result<Self> {
+        Ok(Self { file: root.open_file(path, OFlags::DIRECTORY)?, is_shared: false })
+    }
+}
+
+/// The directory against which relative paths are resolved.
+pub(super) trait Root: Send + Sync {
+    /// `None` for the working directory.
+    fn directory(&self) -> Option<&OpenDirectory>;
+
+    fn descriptor(&self) -> BorrowedFd<'_> {
+        self.directory().map_or(CWD, |directory| directory.file.as_fd())
+    }
+
+    fn open_file(&self, path: &Path, mut flags: OFlags) -> io::Result<fs::File> {
+        let mut mode = Mode::from_raw_mode(0o666);
+        if flags.contains(OFlags::CREATE) && self.directory().is_some_and(|it| it.is_shared) {
+            flags |= OFlags::EXCL;
+            mode = Mode::from_raw_mode(0o600);
+        }
+        let open = || openat(self.descriptor(), path, flags | OFlags::CLOEXEC, mode);
+        Ok(rustix::io::retry_on_intr(open)?.into())
+    }
+}
+
+impl Root for RealDisk {
+    fn directory(&self) -> Option<&OpenDirectory> {
+        None
+    }
+}
+
+impl Root for OpenDirectory {
+    fn directory(&self) -> Option<&OpenDirectory> {
+        Some(self)
+    }
+}
+
+impl<T: Root> Disk for T {
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(directory)? {
+        for entry in Dir::new(self.open_file(directory, OFlags::DIRECTORY)?)? {
             let entry = entry?;
+            let name = match entry.file_name().to_str() {
+                Ok("." | "..") | Err(_) => continue,
+                Ok(name) => name,
+            };
+            let path = directory.join(name);
+            let stat = |flags| statat(self.descriptor(), &path, flags);
+            let is_link = || {
+                let found = stat(AtFlags::SYMLINK_NOFOLLOW);
+                found.is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_symlink())
+            };
             // Follows links: an operator may have moved logs to another disk.
-            let metadata = match fs::metadata(entry.path()) {
-                Ok(metadata) => metadata,
+            let file = match stat(AtFlags::empty()) {
+                Ok(file) => file,
                 // The file was removed since the listing, or a link leads nowhere. The latter is
-                // logged for logs and snapshots.
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound
-                        && !(entry.path().is_symlink() && is_history(&entry)) =>
-                {
-                    continue;
-                }
+                // an error for logs and snapshots.
+                Err(Errno::NOENT) if !(is_history(name) && is_link()) => continue,
                 Err(error) => {
-                    return Err(io::Error::new(
-                        error.kind(),
-                        format!("{}: {error}", entry.path().display()),
-                    ));
+                    let reason = format!("{}: {error}", path.display());
+                    return Err(io::Error::new(error.kind(), reason));
                 }
             };
-            if let (true, Ok(name)) = (metadata.is_file(), entry.file_name().into_string()) {
-                entries.push(Entry { name, size: metadata.len(), stored: metadata.blocks() * 512 });
+            if FileType::from_raw_mode(file.st_mode).is_file() {
+                let (size, stored) = (file.st_size as u64, file.st_blocks as u64 * 512);
+                entries.push(Entry { name: name.to_owned(), size, stored });
             }
         }
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -55,36 +106,49 @@ impl Disk for RealDisk {
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        path.try_exists()
+        match statat(self.descriptor(), path, AtFlags::empty()) {
+            Ok(_) => Ok(true),
+            Err(Errno::NOENT) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn is_real(&self) -> bool {
+        self.directory().is_none()
     }
 
     fn identity(&self, path: &Path) -> io::Result<Identity> {
-        let file = fs::metadata(path)?;
+        let file = self.open_file(path, OFlags::RDONLY)?.metadata()?;
         Ok(Identity { device: file.dev(), inode: file.ino(), created: file.created().ok() })
     }
 
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
-        fs::create_dir_all(directory)
+        match self.directory() {
+            None => fs::create_dir_all(directory),
+            // Unlike above, an existing directory is an error: it is somebody else's.
+            Some(parent) => {
+                Ok(rustix::fs::mkdirat(&parent.file, directory, Mode::from_raw_mode(0o777))?)
+            }
+        }
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
-        let mut options = fs::OpenOptions::new();
-        match mode {
-            OpenMode::Read => options.read(true),
-            OpenMode::ReadWrite => options.read(true).write(true),
-            OpenMode::Create => options.read(true).write(true).create(true).truncate(true),
+        let flags = match mode {
+            OpenMode::Read => OFlags::RDONLY,
+            OpenMode::ReadWrite => OFlags::RDWR,
+            OpenMode::Create => OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC,
         };
-        Ok(Arc::new(RealFile(options.open(path)?, mode)))
+        Ok(Arc::new(RealFile(self.open_file(path, flags)?, mode)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        Ok(renameat(self.descriptor(), from, self.descriptor(), to)?)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         // Opened before it is removed, so that its space can be freed in steps.
-        let file = fs::OpenOptions::new().write(true).open(path).ok();
-        fs::remove_file(path)?;
+        let file = self.open_file(path, OFlags::WRONLY).ok();
+        unlinkat(self.descriptor(), path, AtFlags::empty())?;
         if let Some(file) = file {
             release::release(file);
         }
@@ -92,7 +156,14 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        match fs::File::open(directory) {
+        let opened = self.open_file(directory, OFlags::RDONLY);
+        if let Some(held) = self.directory().filter(|_| directory == Path::new(".")) {
+            // The held descriptor needs no permission. It is only a fallback, because it reports
+            // an I/O error to just one of the threads that share it.
+            let synced = opened.as_ref().unwrap_or(&held.file).sync_all();
+            return check_directory_fsync(Path::new("the data directory"), synced);
+        }
+        match opened {
             // A directory may be searched and written without the permission to read it.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 warn_of_directory(directory, &error);
@@ -103,9 +174,7 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        let file =
-            fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
-        let file = match file {
+        let file = match self.open_file(path, OFlags::RDWR | OFlags::CREATE) {
             Err(error) if is_no_space(&error) => return Ok(Some(Lock::unavailable(path, &error))),
             file => file?,
         };
@@ -150,10 +219,8 @@ fn warn_of_directory(directory: &Path, error: &io::Error) {
     });
 }
 
-fn is_history(entry: &fs::DirEntry) -> bool {
-    let name = entry.file_name();
-    let name = name.to_string_lossy();
-    names::log_zxid(&name).is_some() || names::snapshot_zxid(&name).is_some()
+fn is_history(name: &str) -> bool {
+    names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some()
 }
 
 struct RealFile(fs::File, OpenMode);

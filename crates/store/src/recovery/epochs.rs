@@ -76,8 +76,6 @@ pub struct EpochFiles {
     /// The record of the logs, which a start renews together with its judgement.
     log_directory: Option<LogDirectory>,
     changing: Arc<Mutex<()>>,
-    /// What this process has found in the epoch files or written to them.
-    known: Arc<Mutex<EpochNumbers>>,
 }
 
 impl EpochFiles {
@@ -88,7 +86,6 @@ impl EpochFiles {
             initialize,
             log_directory: None,
             changing: Arc::default(),
-            known: Arc::default(),
         }
     }
 
@@ -111,7 +108,6 @@ impl EpochFiles {
     ) -> Result<Epochs, Corrupt> {
         let _changing = self.lock();
         let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
-        *self.known() = files;
         let mut record = self.read_record();
 
         if let Some(record) = &mut record {
@@ -458,62 +454,13 @@ impl EpochFiles {
         })
     }
 
-    /// Returns each epoch file of a member, and whether it still has its number.
-    pub(crate) fn compare(&self) -> Vec<(PathBuf, io::Result<bool>)> {
-        let _changing = self.lock();
-        let compare = |(name, epoch)| {
-            let path = self.directory.join(name);
-            let is_intact = self.disk.read(&path).map(|bytes| parse_epoch(&bytes) == Some(epoch));
-            (path, is_intact)
-        };
-        self.known_files().map(compare).collect()
-    }
-
-    /// Writes missing or corrupt epoch files again. The whole history must be durable.
-    pub(crate) fn restore(&self, set_aside: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
-        let _changing = self.lock();
-        for (name, epoch) in self.known_files() {
-            let path = self.directory.join(name);
-            match self.read(name) {
-                Ok(Some(found)) if found == epoch => continue,
-                Ok(Some(_)) => {
-                    let path = path.display();
-                    return Err(io::Error::other(format!("this server did not write {path}")));
-                }
-                Ok(None) | Err(_) => set_aside(&path)?,
-            }
-            write_atomically(&self.disk, &self.directory, name, epoch.to_string().as_bytes())?;
-        }
-        // The record may have been derived from the files while they were missing.
-        let EpochNumbers { accepted: Some(accepted), current: Some(current) } = *self.known()
-        else {
-            return Ok(());
-        };
-        self.change_record(|record| {
-            record.accepted = record.accepted.max(accepted);
-            record.next = record.next.max(current);
-        })
-    }
-
-    /// Returns the names and numbers, in the order of `epochs-in-order`.
-    fn known_files(&self) -> impl Iterator<Item = (&'static str, i64)> {
-        let EpochNumbers { accepted, current } = *self.known();
-        [Some(ACCEPTED).zip(accepted), Some(CURRENT).zip(current)].into_iter().flatten()
-    }
-
-    fn known(&self) -> MutexGuard<'_, EpochNumbers> {
-        unpoisoned(self.known.lock())
-    }
-
     fn lock(&self) -> MutexGuard<'_, ()> {
         unpoisoned(self.changing.lock())
     }
 
     fn write_accepted(&self, epoch: i64) -> io::Result<()> {
         let temporary = self.directory.join(ACCEPTED_TEMPORARY);
-        replace(&self.disk, &self.directory, &temporary, ACCEPTED, epoch.to_string().as_bytes())?;
-        self.known().accepted = Some(epoch);
-        Ok(())
+        replace(&self.disk, &self.directory, &temporary, ACCEPTED, epoch.to_string().as_bytes())
     }
 
     fn write_current(&self, epoch: i64) -> io::Result<()> {
@@ -521,7 +468,6 @@ impl EpochFiles {
         // would leave a log whose epoch neither file has, and Java would not start. The removal
         // needs no fsync, since an announcement by itself claims nothing.
         write_atomically(&self.disk, &self.directory, CURRENT, epoch.to_string().as_bytes())?;
-        self.known().current = Some(epoch);
         match self.disk.remove(&self.directory.join(CURRENT_TEMPORARY)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),

@@ -1,24 +1,31 @@
 //! Checks whether the files of a running server can rebuild its state.
 //!
 //! [`Store::check`] opens only the files that a start needs, by name, and reads a few bytes of
-//! each. [`verify`] also verifies their checksums. [`Store::prepare_repair`] and
-//! [`Store::finish_repair`] surround the snapshot that replaces lost files.
+//! each. [`verify`] also verifies their checksums. [`repair()`] writes lost files again.
+//!
+//! A file is intact if the original directory, wherever it is now, contains it complete under its
+//! name. After a permission error its state is unknown, and nothing is repaired.
 
 mod copy_back;
 mod foreign;
+mod gap;
 mod inventory;
 mod repair;
+mod rescue;
 mod verify;
 
+pub use gap::Gap;
 pub(crate) use inventory::Inventory;
-pub use repair::Gap;
+pub use repair::{RepairedServer, TreeState, repair};
 pub use verify::{verify, verify_unopened};
 
+use crate::disk::state_files::StateFile;
+use crate::disk::{DirectoryWarning, is_denied, is_missing, is_out_of_resources};
 use crate::names;
 use crate::store::Store;
 use crate::txn_log::known::KnownLog;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
-use rustix::io::Errno;
 use std::path::PathBuf;
 use std::{fmt, io};
 
@@ -33,9 +40,9 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Returns whether transactions may be lost with the file. An epoch file holds none.
+    /// Returns whether transactions may be lost with the file. A state file holds none.
     pub fn affects_history(&self) -> bool {
-        self.part != Part::Epoch
+        !matches!(self.part, Part::State(_))
     }
 }
 
@@ -44,7 +51,7 @@ enum Part {
     Directory,
     Snapshot(Zxid),
     Log(Zxid),
-    Epoch,
+    State(StateFile),
 }
 
 /// What is wrong with a file.
@@ -61,15 +68,12 @@ pub enum Defect {
 impl Defect {
     /// Interprets the outcome of comparing a file with what we know of it.
     fn of(is_intact: io::Result<bool>) -> io::Result<Option<Self>> {
-        let error = match is_intact {
-            Ok(is_intact) => return Ok((!is_intact).then_some(Self::Changed)),
-            Err(error) => error,
-        };
-        match Errno::from_io_error(&error) {
-            // A lack of resources says nothing about the file.
-            Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
-            _ if error.kind() == io::ErrorKind::NotFound => Ok(Some(Self::Missing)),
-            _ => Ok(Some(Self::Invalid(error.to_string()))),
+        match is_intact {
+            Ok(is_intact) => Ok((!is_intact).then_some(Self::Changed)),
+            Err(error) if is_out_of_resources(&error) => Err(error),
+            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) if is_missing(&error) => Ok(Some(Self::Missing)),
+            Err(error) => Ok(Some(Self::Invalid(error.to_string()))),
         }
     }
 }
@@ -93,28 +97,30 @@ impl Store {
     /// The process is out of descriptors or memory, so the state of the files is unknown.
     pub fn check(&self) -> io::Result<Vec<Damage>> {
         let mut found = Vec::new();
-        let mut note = |part, path, defect: Option<Defect>| {
-            found.extend(defect.map(|defect| Damage { path, defect, part }));
-        };
-        for path in self.inventory.places.keys() {
-            let exists = self.disk.identity(path).map(|_| true);
-            note(Part::Directory, path.clone(), Defect::of(exists)?);
+        let mut earlier = unpoisoned(self.inventory.last_found.lock());
+        for (part, path, is_intact) in self.needed_files() {
+            // A permission error must not hide a loss that is already known.
+            if is_intact.as_ref().is_err_and(is_denied) {
+                found.extend(earlier.iter().find(|damage| damage.part == part).cloned());
+            }
+            found.extend(Defect::of(is_intact)?.map(|defect| Damage { path, defect, part }));
         }
-        for log in self.index.needed(self.inventory.base_zxid()) {
-            note(Part::Log(log.first), self.log_path(log.first), self.log_defect(&log)?);
-        }
-        if let Some(base) = &self.inventory.base {
-            let defect = Defect::of(base.is_intact(&self.disk))?;
-            note(Part::Snapshot(base.zxid), base.path.clone(), defect);
-        }
-        for (path, is_intact) in self.epochs().compare() {
-            note(Part::Epoch, path, Defect::of(is_intact)?);
-        }
+        earlier.clone_from(&found);
         found.extend_from_slice(&self.inventory.corrupt);
         Ok(found)
     }
 
-    /// Returns whether a log is open for appending, and is still the file that has its name.
+    /// Returns a directory that was moved, or a directory or needed file that cannot be accessed.
+    pub fn warning(&self) -> Option<DirectoryWarning> {
+        self.inventory.directories.warning().or_else(|| {
+            self.needed_files().into_iter().find_map(|(_, path, is_intact)| {
+                let error = is_intact.err().filter(is_denied)?;
+                Some(DirectoryWarning::Inaccessible(path, error.to_string()))
+            })
+        })
+    }
+
+    /// Returns whether a log is open for appending, and is not known to be lost.
     pub fn has_intact_open_log(&self) -> bool {
         self.index.newest().is_some_and(|log| {
             log.is_open() && self.log_defect(&log).is_ok_and(|defect| defect.is_none())
@@ -122,7 +128,7 @@ impl Store {
     }
 
     /// Returns whether this damage includes the log that is open for appending.
-    pub fn affects_open_log(&self, damage: &[Damage]) -> bool {
+    fn affects_open_log(&self, damage: &[Damage]) -> bool {
         let open = self.index.newest().filter(KnownLog::is_open);
         open.is_some_and(|log| damage.iter().any(|it| it.part == Part::Log(log.first)))
     }
@@ -134,7 +140,7 @@ impl Store {
     /// When the disk fails.
     pub fn lost_log(&self) -> io::Result<Option<Zxid>> {
         let base = match &self.inventory.base {
-            Some(base) if self.disk.exists(&base.path)? => base.zxid,
+            Some(base) if self.disk.exists(&base.path).unwrap_or(true) => base.zxid,
             // A start would fall back to an older snapshot, and need more logs.
             _ => self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid),
         };

@@ -161,6 +161,7 @@ impl Store {
             return Err(io::Error::other(format!("the retained snapshot {retained} is missing")));
         }
         self.disk.remove(path)?;
+        self.inventory.snapshots.remove(path);
         if obsolete.files.last().is_some_and(|last| last == path) {
             self.disk.sync_directory(&self.directories.snapshots())?;
             self.disk.sync_directory(&self.directories.logs())?;

@@ -382,11 +382,12 @@ impl LogDirectory {
     }
 
     fn remove(&self) -> io::Result<()> {
-        if !self.disk.exists(&self.path())? {
-            return Ok(());
+        match self.disk.remove(&self.path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => {
+                removed.and_then(|()| self.disk.sync_directory(&self.directories.snapshots()))
+            }
         }
-        self.disk.remove(&self.path())?;
-        self.disk.sync_directory(&self.directories.snapshots())
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {

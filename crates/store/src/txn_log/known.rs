@@ -1,7 +1,7 @@
 //! What this process knows of a log that it has written or loaded.
 
 use crate::disk::kept_file::{Fingerprint, KeptFile};
-use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, read_full};
+use crate::disk::{DiskFile, DiskRef, FileRef, Identity, OpenMode, is_denied, read_full};
 use crate::format::log::END_OF_RECORD;
 use oxkeeper_proto::Zxid;
 use std::io;
@@ -52,21 +52,30 @@ impl KnownLog {
     }
 
     pub fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
-        if let Some(known) = self.identity.filter(|_| self.is_open())
+        let writer = self.writer.as_ref().and_then(Weak::upgrade);
+        let file = match (disk.open(path, OpenMode::Read), &writer) {
+            (Ok(file), _) => file,
+            // Our own descriptor needs no permission, and can still prove a loss.
+            (Err(error), Some(writer)) if is_denied(&error) => {
+                let is_lost = writer.is_unlinked() || !self.is_complete(&**writer)?;
+                return if is_lost { Ok(false) } else { Err(error) };
+            }
+            (Err(error), _) => return Err(error),
+        };
+        if let Some(known) = self.identity.filter(|_| writer.is_some())
             && disk.identity(path)?.inode != known.inode
         {
             return Ok(false);
         }
-        self.is_complete(disk, path)
+        self.is_complete(&*file)
     }
 
     /// Returns whether a file, which may be a copy, reaches the last synced record.
-    pub fn is_complete(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
-        let file = disk.open(path, OpenMode::Read)?;
+    pub fn is_complete(&self, file: &dyn DiskFile) -> io::Result<bool> {
         // Padding gives an outdated copy the right length, but it has zeros here.
         let mut last_byte = [0];
-        read_full(&*file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
-        let found = Fingerprint::of_log(&*file)?;
+        read_full(file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
+        let found = Fingerprint::of_log(file)?;
         let matches = |known: Fingerprint| known.sample == found.sample && known.size <= found.size;
         Ok(self.fingerprint.is_none_or(matches)
             && (self.end.is_none() || last_byte == [END_OF_RECORD]))

@@ -137,13 +137,7 @@ impl Cluster {
         let disk = self.hosts[host].disk.clone();
         trace!("{host}: its files are changed: {change:?}");
         if change == Change::Vanished {
-            // The process has the files open and does not notice.
-            if self.knows_its_end(host)
-                && self.hosts[host].member.as_ref().is_some_and(Member::remember)
-            {
-                remove(&disk, is_history);
-                self.hosts[host].is_bare = true;
-            }
+            self.delete_live_files(host, chance);
             return false;
         }
         let source = match change {
@@ -201,6 +195,30 @@ impl Cluster {
         self.oracle.exchanged(host);
         self.report.exchanged += 1;
         true
+    }
+
+    /// Deletes files of a running member. It notices at its next check, or at once with a power
+    /// cut during or after the repair.
+    fn delete_live_files(&mut self, host: usize, chance: &mut Random) {
+        if !self.knows_its_end(host) {
+            return;
+        }
+        let deletes_all = chance.one_in(2) && self.all_others_promised(host);
+        let Host { member: Some(member), disk, is_bare, .. } = &mut self.hosts[host] else {
+            return;
+        };
+        if !member.remember() {
+            return;
+        }
+        remove(disk, |name| deletes_all || is_history(name));
+        member.repairs.is_reported = false;
+        *is_bare = true;
+        if chance.one_in(2) {
+            disk.stop_before(chance.below(60));
+            member.repair_files();
+            member.moment = if member.repairs.is_reported { "after a repair" } else { "repair" };
+            self.end(host, Some(chance.bits()));
+        }
     }
 
     /// Returns whether a member has seen everything committed that it has logged.

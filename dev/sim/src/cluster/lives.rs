@@ -22,6 +22,7 @@ impl Cluster {
         let member = self.hosts[host].member.take();
         if let Some(member) = &member {
             self.report.count_clients(member);
+            self.hosts[host].is_bare &= !member.repairs.is_reported;
         }
         if power_cut.is_some() {
             let moment = member.as_ref().map_or("down", |member| member.moment).to_owned();

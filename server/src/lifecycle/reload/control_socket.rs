@@ -69,6 +69,11 @@ impl Outcome {
                 "\nThe server keeps running. Do not restart it: it may hold the only good copy of \
                  the data in memory",
             ),
+            Refusal::Directory(_) => (
+                EXIT_BROKEN,
+                "\nThe server keeps running unchanged. Restore the directory's path and \
+                 permissions, then reload again",
+            ),
             Refusal::Restart(_) | Refusal::Busy(_) => {
                 (EXIT_RESTART, "\nThe server keeps running unchanged. Restart it instead")
             }

@@ -84,6 +84,8 @@ pub fn hand_over(
     before.note(&server.dispatcher);
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
+    files.ensure(Depth::Quick).map_err(unusable_files)?;
+    check_directories(&server.dispatcher)?;
     files.ensure(Depth::Full).map_err(unusable_files)?;
     let program = reloader.origin.program()?;
     info!("Reload: checking {}", program.path.display());
@@ -295,6 +297,11 @@ impl Running {
         }
         Ok(())
     }
+}
+
+fn check_directories(dispatcher: &Dispatcher) -> Result<(), Refusal> {
+    let warning = unpoisoned(dispatcher.services.store.lock()).warning();
+    warning.map_or(Ok(()), |warning| Err(Refusal::Directory(warning.to_string())))
 }
 
 fn unusable_files(error: io::Error) -> Refusal {

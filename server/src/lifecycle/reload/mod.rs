@@ -59,6 +59,8 @@ enum Refusal {
     Broken(String),
     /// The files may not hold the state, so that a restart could lose data.
     Files(String),
+    /// A data directory was moved or is inaccessible, so the new binary would not find the state.
+    Directory(String),
     /// The change requires a restart.
     Restart(String),
     /// The server or the ensemble is busy; a retry may succeed.
@@ -72,6 +74,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::Broken(reason)
             | Self::Files(reason)
+            | Self::Directory(reason)
             | Self::Restart(reason)
             | Self::Busy(reason) => f.write_str(reason),
             Self::Stopped => f.write_str("the server is shutting down"),

@@ -9,11 +9,7 @@ use std::io;
 impl Store {
     /// Copies back removed files, up to the first damage that a copy cannot repair. The log must
     /// have been rolled.
-    ///
-    /// # Errors
-    /// As [`Store::reclaim_directories`], or when the disk fails.
-    pub fn copy_back(&mut self) -> io::Result<()> {
-        self.reclaim_directories()?;
+    pub(super) fn copy_back(&mut self) -> io::Result<()> {
         // The oldest log comes first and the snapshot last, so a crash hides no loss from a start.
         for Damage { path, defect, part } in self.check()? {
             match (defect, part) {
@@ -21,7 +17,6 @@ impl Store {
                     let mut log = self.index.find(first).unwrap_or_default();
                     let Some(kept) = log.kept.take().filter(|_| !log.is_open()) else { break };
                     kept.copy_to(&self.disk, &path, log.end)?;
-                    log.identity = self.disk.identity(&path).ok();
                     log.kept = KeptFile::open(&self.disk, &path).or(Some(kept));
                     self.index.update(log);
                 }
@@ -29,8 +24,8 @@ impl Store {
                     let Some(base) = &mut self.inventory.base else { break };
                     let Some(kept) = base.kept.clone() else { break };
                     kept.copy_to(&self.disk, &path, None)?;
-                    base.identity = self.disk.identity(&path).ok();
                     base.kept = KeptFile::open(&self.disk, &path).or(Some(kept));
+                    self.inventory.note_snapshot(path);
                 }
                 _ => break,
             }

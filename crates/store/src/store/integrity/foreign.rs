@@ -1,123 +1,87 @@
-//! Recognises logs and snapshots that somebody else has put into the directories, such as a
-//! restored backup. A repair would undo the restore.
+//! Recognises a backup that somebody is copying into the directories. A repair would undo the
+//! restore.
 
-use super::inventory::Base;
-use crate::disk::{Entry, Identity};
+use crate::disk::OpenMode;
 use crate::format::log::{LogEnd, scan_bytes};
 use crate::names;
 use crate::store::Store;
+use crate::txn_log::known::KnownLog;
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::Zxid;
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 
 impl Store {
     /// Returns whether another history has taken the place of ours, so that our record of what is
     /// committed does not belong there.
-    pub fn is_displaced(&self) -> bool {
-        let directory = self.directories.snapshots();
+    pub fn is_displaced(&self, is_member: bool) -> bool {
+        let record = self.directories.snapshots().join(names::EPOCHS);
         // A member must not forget what it has acknowledged while its own record is still there.
-        let has_members_record = !self.epochs().compare().is_empty()
-            && !self.is_replaced(&directory)
-            && self.disk.exists(&directory.join(names::EPOCHS)).unwrap_or(true);
-        !has_members_record
+        !(is_member && self.disk.exists(&record).unwrap_or(true))
             && self.check().is_ok_and(|damage| !damage.is_empty())
-            // A removed directory cannot be listed, which is an error of another kind.
-            && self.refuse_restored_files().is_err_and(|it| it.kind() == io::ErrorKind::Other)
-    }
-
-    fn is_replaced(&self, directory: &Path) -> bool {
-        let known = self.inventory.places[directory].directory;
-        self.disk.identity(directory).is_ok_and(|found| found != known)
+            && self.foreign_file().is_ok_and(|file| file.is_some())
     }
 
     /// Fails if a start would continue our history with a file that we do not know.
     pub(super) fn refuse_later_files(&self) -> io::Result<()> {
+        refuse(self.later_file()?)
+    }
+
+    /// Fails if a start would read a log or snapshot that somebody else has put there.
+    pub(super) fn refuse_foreign_files(&self) -> io::Result<()> {
+        refuse(self.foreign_file()?)
+    }
+
+    fn foreign_file(&self) -> io::Result<Option<PathBuf>> {
+        let logs = self.index.needed(self.inventory.base_zxid());
+        let outdated = logs.iter().find(|log| self.is_outdated_copy(log).unwrap_or(false));
+        let outdated = outdated.map(|log| self.log_path(log.first));
+        Ok(self.later_file()?.or(outdated).or_else(|| self.copied_snapshot()))
+    }
+
+    fn later_file(&self) -> io::Result<Option<PathBuf>> {
         let is_later = |zxid: &Zxid| *zxid > self.inventory.base_zxid();
-        self.refuse_files(|_, Entry { name, .. }| {
-            let snapshot = names::snapshot_zxid(name).filter(is_later);
-            snapshot.is_some_and(|zxid| !self.inventory.later_snapshots().contains(&zxid))
-                || names::log_zxid(name).filter(is_later).is_some_and(|it| !self.index.may_own(it))
-        })
-    }
-
-    /// Fails if a start would read a log or snapshot that somebody else has put there. A restored
-    /// backup has names that we have used, so only the identity and the content of a file tell.
-    pub(super) fn refuse_restored_files(&self) -> io::Result<()> {
-        let Some(base) = &self.inventory.base else { return Ok(()) };
-        let loaded = self.newest_snapshot_file(|_| true).ok().flatten().map(|(zxid, _)| zxid);
-        let logs = self.logs()?.into_iter().map(|(first, _)| first);
-        let first_read = logs.filter(|first| Some(*first) <= loaded).max();
-        self.refuse_files(|path, Entry { name, size, .. }| {
-            match (names::log_zxid(name), names::snapshot_zxid(name)) {
-                _ if *size == 0 => false,
-                (Some(log), _) if names::is_plain_log(name) && Some(log) >= first_read => {
-                    self.is_foreign_log(base, loaded, log)
-                }
-                _ if path == base.path => self.is_other_file(base, path, base.identity),
-                // Later ones are ours or refused, and the base has another name once compressed.
-                (_, Some(zxid)) if zxid >= base.zxid => false,
-                (_, zxid) if names::is_plain_snapshot(name) && zxid >= loaded => {
-                    self.is_other_file(base, path, None)
-                }
-                _ => false,
-            }
-        })
-    }
-
-    /// `loaded` is the snapshot that a start would load.
-    fn is_foreign_log(&self, base: &Base, loaded: Option<Zxid>, first: Zxid) -> bool {
-        let (path, known) = (self.log_path(first), self.index.find(first));
-        let is_other = |identity| self.is_other_file(base, &path, identity);
-        match known {
-            None if self.index.may_own(first) => false,
-            Some(log) if !log.is_covered_by(base.zxid) => {
-                match log.is_complete(&self.disk, &path) {
-                    // A copy of our own log restores nothing. Its padding makes the length of an
-                    // outdated one right, so the end of the records must be known.
-                    Ok(true) => log.end.is_none() && is_other(log.identity),
-                    // `cp` keeps the identity of a file that it overwrites. Unlike corruption, it
-                    // leaves a valid log.
-                    Ok(false) => is_other(log.identity) || self.end_of_valid_log(first).is_some(),
-                    Err(_) => is_other(log.identity),
-                }
-            }
-            // An old log that was put back changes nothing if our snapshot covers it.
-            known => {
-                is_other(known.and_then(|log| log.identity))
-                    && (loaded < Some(base.zxid)
-                        || self.end_of_valid_log(first).is_none_or(|last| last > base.zxid))
-            }
-        }
-    }
-
-    /// Returns whether a file is not the `known` one, or has appeared since the base.
-    fn is_other_file(&self, base: &Base, path: &Path, known: Option<Identity>) -> bool {
-        let is_moved_in = path.parent().is_some_and(|directory| self.is_replaced(directory));
-        self.disk.identity(path).is_ok_and(|found| match known {
-            _ if is_moved_in => known != Some(found),
-            Some(known) => known.created != found.created,
-            None => found.created > Some(base.noted_at),
-        })
-    }
-
-    fn refuse_files(&self, is_foreign: impl Fn(&Path, &Entry) -> bool) -> io::Result<()> {
-        for directory in self.inventory.places.keys() {
-            for entry in self.disk.list(directory)? {
-                let path = directory.join(&entry.name);
-                if is_foreign(&path, &entry) {
-                    let path = path.display();
-                    return Err(io::Error::other(format!("this server did not write {path}")));
+        for directory in [self.directories.snapshots(), self.directories.logs()] {
+            for entry in self.disk.list(&directory)? {
+                let snapshot = names::snapshot_zxid(&entry.name).filter(is_later);
+                let log = names::log_zxid(&entry.name).filter(is_later);
+                if snapshot.is_some_and(|zxid| !self.inventory.later_snapshots().contains(&zxid))
+                    || log.is_some_and(|first| !self.index.may_own(first))
+                {
+                    return Ok(Some(directory.join(entry.name)));
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
-    /// Returns the last zxid of a log that has transactions and is neither torn nor corrupt.
-    fn end_of_valid_log(&self, first: Zxid) -> Option<Zxid> {
-        let file = LogFile::open(&self.disk, &self.directories.logs(), &names::log_name(first));
-        let scanned = scan_bytes(&mut file.ok()?.bytes(), |_| {}).ok()?;
-        scanned.last.filter(|_| matches!(scanned.end, LogEnd::Clean))
+    /// Unlike corruption, an older copy of a log is valid up to its early end.
+    fn is_outdated_copy(&self, log: &KnownLog) -> io::Result<bool> {
+        let file = self.disk.open(&self.log_path(log.first), OpenMode::Read)?;
+        if log.is_complete(&*file)? {
+            return Ok(false);
+        }
+        let file = LogFile::new(file, &names::log_name(log.first))?;
+        let scanned = scan_bytes(&mut file.bytes(), |_| {})?;
+        Ok(scanned.last.is_some() && matches!(scanned.end, LogEnd::Clean))
     }
+
+    /// Returns the snapshot that a start would load, if it was copied in. A backup has names that
+    /// we have used, so only the birth time tells.
+    fn copied_snapshot(&self) -> Option<PathBuf> {
+        let base = self.inventory.base.as_ref()?;
+        let (zxid, newest) = self.newest_snapshot_file(|_| true).ok()??;
+        let path = self.directories.snapshots().join(newest.name);
+        // This is a snapshot that we are just finishing, or ours after somebody compressed it.
+        if zxid >= base.zxid && path != base.path {
+            return None;
+        }
+        let created = self.disk.identity(&path).ok()?.created;
+        (self.inventory.snapshots.get(&path).copied().flatten() != created).then_some(path)
+    }
+}
+
+fn refuse(foreign: Option<PathBuf>) -> io::Result<()> {
+    let Some(path) = foreign else { return Ok(()) };
+    Err(io::Error::other(format!("this server did not write {}", path.display())))
 }

@@ -1,14 +1,14 @@
-//! Fingerprints of the data files that this process has written or loaded, by which it detects that
-//! one was removed, truncated or replaced.
+//! The list of the files that a start needs: a snapshot, the logs after it, and the state files.
 //!
 //! A closed file is recognised by its length and a few bytes that include a checksum. Its inode
 //! would not do: some file systems renumber closed files, and an exact copy is as good as the
 //! original. Only the open log must be the same inode, because appends go there.
 
-use super::repair::Gap;
+use super::gap::Gap;
 use super::{Damage, Part};
 use crate::disk::kept_file::{Fingerprint, KeptFile};
-use crate::disk::{DiskRef, Identity, OpenMode};
+use crate::disk::state_files::Content;
+use crate::disk::{DataDirectories, Disk as _, DiskRef, OpenMode};
 use crate::names;
 use crate::store::Store;
 use crate::txn_log::known::KnownLog;
@@ -16,8 +16,8 @@ use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
 /// The snapshot that a start would load.
@@ -26,10 +26,7 @@ pub(super) struct Base {
     pub zxid: Zxid,
     pub path: PathBuf,
     fingerprint: Option<Fingerprint>,
-    pub identity: Option<Identity>,
     pub kept: Option<KeptFile>,
-    /// A file that was created after this is somebody else's, unless we know of it.
-    pub noted_at: SystemTime,
 }
 
 impl Base {
@@ -39,46 +36,43 @@ impl Base {
     }
 }
 
-/// The identities of a `version-2` directory, its ancestors and its lock file.
-pub(super) struct Place {
-    pub directory: Identity,
-    /// In the order of [`ancestors`].
-    pub ancestors: Vec<Option<Identity>>,
-    pub lock: Option<Identity>,
-    pub noted_at: SystemTime,
-}
-
-impl Place {
-    pub fn of(disk: &DiskRef, path: &Path) -> io::Result<Self> {
-        Ok(Self {
-            directory: disk.identity(path)?,
-            ancestors: ancestors(path).map(|ancestor| disk.identity(ancestor).ok()).collect(),
-            lock: disk.identity(&path.join(names::LOCK)).ok(),
-            noted_at: SystemTime::now(),
-        })
-    }
-}
-
-/// Like [`Path::ancestors`], but a relative path ends with the working directory.
-pub(super) fn ancestors(path: &Path) -> impl Iterator<Item = &Path> {
-    path.ancestors().map(|it| if it.as_os_str().is_empty() { Path::new(".") } else { it })
-}
-
-/// Everything but the logs, which are in the [`LogIndex`](crate::txn_log::index::LogIndex).
-#[derive(Default)]
+/// The directories, and what this process has written or loaded in them. The log writer keeps its
+/// part up to date through the [`LogIndex`](crate::txn_log::index::LogIndex).
 pub(crate) struct Inventory {
+    pub directories: Arc<DataDirectories>,
     pub(super) base: Option<Base>,
     /// Changes with the base, and so whenever the history is truncated or replaced.
     pub(super) generation: u64,
-    pub(super) places: BTreeMap<PathBuf, Place>,
+    /// The birth time of each snapshot that was found or written, where the file system has one.
+    pub snapshots: BTreeMap<PathBuf, Option<SystemTime>>,
     /// The files that the last verification has rejected.
     pub(super) corrupt: Vec<Damage>,
+    /// The result of the last quick check.
+    pub(super) last_found: Mutex<Vec<Damage>>,
     pub(super) gap: Option<Gap>,
     /// The snapshots after the base that we have begun, or that the start could not load.
     later_snapshots: Mutex<BTreeSet<Zxid>>,
 }
 
 impl Inventory {
+    pub fn new(directories: Arc<DataDirectories>) -> Self {
+        Self {
+            directories,
+            base: None,
+            generation: 0,
+            snapshots: BTreeMap::new(),
+            corrupt: Vec::new(),
+            last_found: Mutex::default(),
+            gap: None,
+            later_snapshots: Mutex::default(),
+        }
+    }
+
+    pub(super) fn note_snapshot(&mut self, path: PathBuf) {
+        let created = self.directories.identity(&path).ok().and_then(|file| file.created);
+        self.snapshots.insert(path, created);
+    }
+
     pub(super) fn base_zxid(&self) -> Zxid {
         self.base.as_ref().map_or(Zxid::ZERO, |base| base.zxid)
     }
@@ -94,20 +88,44 @@ impl Inventory {
 }
 
 impl Store {
+    /// Returns each file that a start needs, and whether it is intact. Every check and repair works
+    /// from this list.
+    pub(super) fn needed_files(&self) -> Vec<(Part, PathBuf, io::Result<bool>)> {
+        let Inventory { directories, base, .. } = &self.inventory;
+        let mut files = Vec::new();
+        for path in directories.deleted() {
+            files.push((Part::Directory, path.clone(), Err(io::ErrorKind::NotFound.into())));
+        }
+        for log in self.index.needed(self.inventory.base_zxid()) {
+            let path = self.log_path(log.first);
+            files.push((Part::Log(log.first), path.clone(), log.is_intact(&self.disk, &path)));
+        }
+        if let Some(base) = base {
+            files.push((Part::Snapshot(base.zxid), base.path.clone(), base.is_intact(&self.disk)));
+        }
+        for (file, content) in directories.compare_state_files() {
+            let is_intact = content.map(|content| content == Content::Usable);
+            files.push((Part::State(file), file.path(&self.directories), is_intact));
+        }
+        files
+    }
+
     /// Takes the current files for ours: at startup, and after the history was replaced. `base` is
     /// the name of the loaded snapshot.
     pub(crate) fn take_inventory(&mut self, base: Option<&str>) -> io::Result<()> {
         let generation = self.inventory.generation;
-        self.inventory = Inventory { generation, ..Inventory::default() };
+        self.inventory =
+            Inventory { generation, ..Inventory::new(self.inventory.directories.clone()) };
         let mut found = Vec::new();
         for parent in BTreeSet::from([&self.directories.data, &self.directories.log]) {
             let path = parent.join(names::VERSION_DIRECTORY);
             found.extend(self.disk.list(&path)?.into_iter().map(|entry| entry.name));
-            let place = Place::of(&self.disk, &path)?;
-            self.inventory.places.insert(path, place);
         }
         let found = || found.iter().map(String::as_str);
         self.inventory.later_snapshots().extend(found().filter_map(names::snapshot_zxid));
+        for name in found().filter(|name| names::is_plain_snapshot(name)) {
+            self.inventory.note_snapshot(self.directories.snapshots().join(name));
+        }
         base.into_iter().for_each(|name| self.note_base(name));
         let base = self.inventory.base_zxid();
         // A gap after the base belongs to a history that was replaced by a shorter one.
@@ -123,7 +141,6 @@ impl Store {
             if at >= first_needed {
                 let file = self.disk.open(&self.log_path(first), OpenMode::Read)?;
                 log.fingerprint = Some(Fingerprint::of_log(&*file)?);
-                log.identity = self.disk.identity(&self.log_path(first)).ok();
                 log.kept = Some(KeptFile(file));
             }
             self.index.begin_log(log);
@@ -136,13 +153,11 @@ impl Store {
         let Some(zxid) = names::snapshot_zxid(name) else { return };
         let path = self.directories.snapshots().join(name);
         let fingerprint = Fingerprint::of_snapshot(&self.disk, &path).ok();
-        let (identity, kept) = (self.disk.identity(&path).ok(), KeptFile::open(&self.disk, &path));
+        let kept = KeptFile::open(&self.disk, &path);
         self.index.close_unneeded(zxid);
-        // The clock of a file server may be ahead of ours.
-        let created = identity.and_then(|identity| identity.created);
-        let noted_at = created.into_iter().fold(SystemTime::now(), SystemTime::max);
         let inventory = &mut self.inventory;
-        inventory.base = Some(Base { zxid, path, fingerprint, identity, kept, noted_at });
+        inventory.note_snapshot(path.clone());
+        inventory.base = Some(Base { zxid, path, fingerprint, kept });
         inventory.generation += 1;
         inventory.later_snapshots().retain(|later| *later > zxid);
         inventory.corrupt.retain(|damage| !matches!(damage.part, Part::Snapshot(_)));

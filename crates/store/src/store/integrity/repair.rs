@@ -1,105 +1,149 @@
-//! The steps before and after the snapshot that replaces lost or corrupt files. None of them
-//! deletes data.
+//! Writes lost or corrupt files again, from memory or from open descriptors. No step deletes data.
+//! The server and the simulator both run [`repair`].
 
-use super::inventory::{Place, ancestors};
-use super::{Damage, Part};
-use crate::disk::OpenMode;
-use crate::disk::atomic_file::write_atomically;
-use crate::names::{self, Compression};
-use crate::snapshot::SnapshotWriter;
-use crate::store::{Store, lock};
+use super::{Damage, Gap, Part};
+use crate::disk::atomic_file::set_aside_corrupt;
+use crate::disk::state_files::StateFile;
+use crate::disk::{OpenMode, is_no_space};
+use crate::names;
+use crate::store::Store;
 use crate::txn_log::directory::Logs;
+use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
-/// The label of a log that was given up. The zxid of the snapshot that covers it follows.
-const LOST: &str = ".lost-";
-
-/// A log that is no longer in the history. Any epoch may follow any zxid, so the remaining logs
-/// need not show that. The name of the log that was set aside does, also after a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Gap {
-    /// The snapshot that has replaced the log.
-    pub covered_by: Zxid,
-    /// The zxid in the log's name.
-    pub log: Zxid,
+/// What a repair needs from the server. The store is not locked during these calls.
+pub trait RepairedServer {
+    /// Suspends or resumes appending to the log.
+    fn hold_writes(&mut self, is_held: bool);
+    /// Closes the open log, so that the next append begins another.
+    fn roll_log(&mut self) -> io::Result<()>;
+    /// Updates `oxkeeper.epochs` with the last committed zxid and [`Store::lost_log`].
+    fn record_committed(&mut self);
+    /// Waits until a serving tree has reached [`Store::last_synced`]. Without a quorum, keeps the
+    /// log and the tree unchanged for the rest of the repair instead.
+    fn settle(&mut self) -> io::Result<TreeState>;
+    /// Writes a snapshot of the tree, which must still be in this state.
+    fn take_snapshot(&mut self, state: TreeState) -> io::Result<()>;
 }
 
-impl Gap {
-    /// Parses the name of a log that a repair has set aside.
-    pub fn parse(name: &str) -> Option<Self> {
-        let (log, zxid) = name.strip_prefix(names::ASIDE_PREFIX)?.split_once(LOST)?;
-        let covered_by = Zxid(i64::from_str_radix(zxid, 16).ok()?);
-        Some(Self { covered_by, log: names::log_zxid(log)? })
-    }
+/// Whether the in-memory tree can replace lost files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TreeState {
+    /// The server has a quorum, and has applied this zxid.
+    Serving(Zxid),
+    /// There is no quorum, but the tree ends at this committed zxid.
+    Committed(Zxid),
+    /// The tree may hold transactions that were never committed.
+    Uncommitted,
+}
 
-    fn name(self) -> String {
-        format!("{}{}{LOST}{:x}", names::ASIDE_PREFIX, names::log_name(self.log), self.covered_by)
+/// Repairs what [`Store::check`] finds. Files that are lost meanwhile need another call.
+///
+/// # Errors
+/// The files are still missing or corrupt. Writes stay held unless they would be durable.
+pub fn repair(store: &Mutex<Store>, server: &mut impl RepairedServer) -> io::Result<()> {
+    let lock = || unpoisoned(store.lock());
+    let damage = lock().check()?;
+    if lock().affects_open_log(&damage) {
+        server.hold_writes(true);
+        server.roll_log()?;
     }
+    let has_lost_history = damage.iter().any(Damage::affects_history);
+    let reclaimed = lock().reclaim_directories();
+    let must_hold = reclaimed.is_err() && has_lost_history && !lock().can_log();
+    server.hold_writes(must_hold);
+    reclaimed?;
+
+    if has_lost_history {
+        // After a crash during the snapshot, a start must know its ensemble, and that a log is
+        // lost. A failure must not prevent the snapshot, and is reported by the second attempt.
+        let _ = lock().restore_state_files(|file| !file.vouches_for_history());
+        server.record_committed();
+        let state = server.settle()?;
+        let replaced = replace_history(store, server, state);
+        // Without a committed tree, our descriptors are the only way to get the files back.
+        if replaced.as_ref().is_err_and(is_no_space) && lock().snapshot_zxid(state).is_some() {
+            lock().release_space();
+            replace_history(store, server, state)?;
+        } else {
+            replaced?;
+        }
+        server.record_committed();
+    }
+    let mut store = lock();
+    let is_complete = !store.check()?.iter().any(Damage::affects_history);
+    let is_due = |file: StateFile| is_complete || !file.vouches_for_history();
+    match store.restore_state_files(is_due) {
+        Err(error) if is_no_space(&error) && is_complete => {
+            store.release_space();
+            store.restore_state_files(is_due)
+        }
+        restored => restored,
+    }
+}
+
+/// Replaces the lost snapshot and logs.
+fn replace_history(
+    store: &Mutex<Store>,
+    server: &mut impl RepairedServer,
+    state: TreeState,
+) -> io::Result<()> {
+    let mut locked = unpoisoned(store.lock());
+    if !matches!(state, TreeState::Serving(_)) {
+        locked.copy_back()?;
+    }
+    let damage = locked.check()?;
+    if damage.iter().any(Damage::affects_history) {
+        let zxid = locked.snapshot_zxid(state);
+        let zxid =
+            zxid.ok_or_else(|| io::Error::other("cannot take a snapshot without a quorum"))?;
+        locked.distrust_snapshot(&damage, zxid)?;
+        drop(locked);
+        server.take_snapshot(state)?;
+        locked = unpoisoned(store.lock());
+    }
+    locked.set_aside_logs(&damage)
 }
 
 impl Store {
-    /// Checks that this server may write into its directories. Creates and locks them again if
-    /// they were removed.
-    ///
-    /// # Errors
-    /// They are on another file system now, hold somebody else's files, or cannot be written.
-    pub fn reclaim_directories(&mut self) -> io::Result<()> {
-        self.ensure_directories(&self.inventory.places.keys().collect::<Vec<_>>())?;
-        self.refuse_later_files()?;
-        self.refuse_restored_files()?;
-        for (path, place) in &mut self.inventory.places {
-            if Place::of(&self.disk, path)?.lock != place.lock {
-                self.locks.push(lock(&self.disk, path).map_err(io::Error::other)?);
-            }
-            *place = Place::of(&self.disk, path)?;
-            // The process would exit if it could not create the next log.
-            let probe = path.join(format!("{}probe", names::TEMPORARY_PREFIX));
-            self.disk.open(&probe, OpenMode::Create)?;
-            self.disk.remove(&probe)?;
-        }
-        Ok(())
+    /// Checks that this server may write into its directories. Creates and locks a deleted
+    /// `version-2` again.
+    fn reclaim_directories(&mut self) -> io::Result<()> {
+        self.inventory.directories.recreate_deleted()?;
+        self.inventory.directories.check_permissions()?;
+        self.refuse_foreign_files()?;
+        self.locks.renew(&self.disk).map_err(io::Error::other)
     }
 
-    /// Creates the `version-2` directories that were removed, and their removed ancestors.
-    fn ensure_directories(&self, paths: &[&PathBuf]) -> io::Result<()> {
-        // All are checked first, because they may share an ancestor that is created here.
-        let removed = paths.iter().map(|path| self.removed_directories(path));
-        for directory in removed.collect::<io::Result<Vec<_>>>()?.concat() {
-            self.disk.create_directories(directory)?;
-            self.disk.sync_directory(ancestors(directory).nth(1).unwrap_or(directory))?;
-        }
-        Ok(())
+    /// Returns whether appends are durable although the files cannot be repaired.
+    fn can_log(&self) -> bool {
+        self.has_intact_open_log() && self.inventory.directories.deleted().next().is_none()
     }
 
-    /// Returns the removed part of a path from the top down. Fails unless the rest is on the
-    /// original file system.
-    fn removed_directories<'a>(&self, path: &'a Path) -> io::Result<Vec<&'a Path>> {
-        let (known, mut removed) = (&self.inventory.places[path], Vec::new());
-        for (directory, original) in ancestors(path).zip(&known.ancestors) {
-            if !self.disk.exists(directory)? {
-                removed.insert(0, directory);
-                continue;
-            }
-            // An unmounted volume leaves an empty mount point, whose files the next mount hides.
-            // A directory that was created since cannot be that mount point.
-            let found = self.disk.identity(directory)?;
-            let is_new = found.created > Some(known.noted_at);
-            if found.device == known.directory.device
-                && (removed.is_empty() || is_new || Some(found) == *original)
-            {
-                return Ok(removed);
-            }
-            break;
+    /// Returns the zxid of the tree if a snapshot of it would cover the lost logs.
+    fn snapshot_zxid(&self, state: TreeState) -> Option<Zxid> {
+        match state {
+            TreeState::Serving(zxid) => Some(zxid),
+            TreeState::Committed(zxid) => Some(zxid).filter(|it| Some(*it) >= self.last_synced()),
+            TreeState::Uncommitted => None,
         }
-        let parent = path.parent().unwrap_or(path).display();
-        Err(io::Error::other(format!("{parent} was removed or unmounted")))
+    }
+
+    fn restore_state_files(&self, is_due: impl Fn(StateFile) -> bool) -> io::Result<()> {
+        for damage in self.check()? {
+            match damage.part {
+                Part::State(file) if is_due(file) => self.inventory.directories.restore(file)?,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Frees the reserve, and the removed files that only our descriptors keep. These cannot be
     /// copied back afterwards.
-    pub fn release_space(&mut self) {
+    pub(super) fn release_space(&mut self) {
         let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
         for Damage { part, .. } in self.check().unwrap_or_default() {
             match (part, &mut self.inventory.base) {
@@ -110,30 +154,6 @@ impl Store {
         }
     }
 
-    /// Begins a snapshot that no start loads and no purge removes.
-    ///
-    /// # Errors
-    /// The original file system is gone, or cannot be written.
-    pub fn rescue_writer(&self, zxid: Zxid) -> io::Result<SnapshotWriter> {
-        let (directory, plain) = (self.directories.snapshots(), Compression::None);
-        self.ensure_directories(&[&directory])?;
-        let name = format!("{}{}", names::RESCUE_PREFIX, names::snapshot_name(zxid, plain));
-        SnapshotWriter::create_as(&self.disk, &directory, zxid, name, plain)
-    }
-
-    /// Writes a member's `myid` again if it is missing.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn restore_my_id(&self, id: i64) -> io::Result<()> {
-        let data = &self.directories.data;
-        if !self.disk.exists(&data.join("myid"))? {
-            write_atomically(&self.disk, data, "myid", format!("{id}\n").as_bytes())?;
-            log::warn!("Restored the removed file {}/myid", data.display());
-        }
-        Ok(())
-    }
-
     /// Returns the zxid that a snapshot must reach to cover all closed logs.
     pub fn last_synced(&self) -> Option<Zxid> {
         let logs = self.index.needed(self.inventory.base_zxid());
@@ -141,10 +161,7 @@ impl Store {
     }
 
     /// Prepares for a snapshot of a tree that has reached `applied`.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn prepare_repair(&mut self, damage: &[Damage], applied: Zxid) -> io::Result<()> {
+    fn distrust_snapshot(&mut self, damage: &[Damage], applied: Zxid) -> io::Result<()> {
         for Damage { path, part, .. } in damage {
             let Part::Snapshot(zxid) = *part else { continue };
             // Neither a purge nor a learner may rely on it.
@@ -152,18 +169,14 @@ impl Store {
             self.own.retain(|(name, _)| !path.ends_with(name));
             // The new snapshot could get its name.
             if zxid == applied {
-                self.set_aside_corrupt(path)?;
+                set_aside_corrupt(&self.disk, path)?;
             }
         }
         Ok(())
     }
 
-    /// Takes the corrupt logs out of the history, and restores the epoch files. If the history was
-    /// damaged, a snapshot must have been written since: an epoch vouches for the history.
-    ///
-    /// # Errors
-    /// When the disk fails. The call can be repeated.
-    pub fn finish_repair(&mut self, damage: &[Damage]) -> io::Result<()> {
+    /// Takes the lost logs that the newest snapshot covers out of the history.
+    fn set_aside_logs(&mut self, damage: &[Damage]) -> io::Result<()> {
         let (covered_by, directory) = (self.inventory.base_zxid(), self.directories.logs());
         for Damage { path, part, .. } in damage {
             let Part::Log(log) = *part else { continue };
@@ -189,19 +202,6 @@ impl Store {
         let recorded = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
         self.log_directory().retract(recorded.map_or(Logs::None, Logs::Open))?;
         self.index.request_record();
-        self.epochs().restore(|path| self.set_aside_corrupt(path))
-    }
-
-    fn set_aside_corrupt(&self, path: &Path) -> io::Result<()> {
-        let name = path.file_name().unwrap_or_default().display();
-        let mut copies = 0;
-        while self.disk.exists(path)? {
-            copies += 1;
-            let aside = format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX);
-            if !self.disk.exists(&path.with_file_name(&aside))? {
-                self.disk.rename(path, &path.with_file_name(aside))?;
-            }
-        }
         Ok(())
     }
 }

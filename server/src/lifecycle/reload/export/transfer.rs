@@ -157,6 +157,7 @@ impl Exec<'_> {
                 "the data files changed after they were verified ({damage}): reload again"
             )));
         }
+        super::check_directories(&self.server.dispatcher)?;
         let config = &services.config;
         let changed = match config.config_file.as_deref() {
             Some(path) if read_configuration(config)? != self.content => path,

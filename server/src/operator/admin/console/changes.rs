@@ -61,7 +61,10 @@ pub fn answer(
         let reader = Reader::authorize(attached, ids, path)?;
         let deadline = Cell::new(Instant::now() + SEARCH_TIME);
         let proceed = || Instant::now() < deadline.get() && !services.is_stopping();
-        let source = Source::new(services.config.snap_dir(), services.config.log_dir());
+        let source = Source::new(
+            services.data.current_path(&services.config.snap_dir()),
+            services.data.current_path(&services.config.log_dir()),
+        );
         let largest = services.config.jute_max_buffer_bytes as usize;
         let budget =
             Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };

@@ -1,0 +1,221 @@
+//! The data directories of a running server, and the state files that they must contain.
+
+use super::atomic_file::{replace, set_aside_corrupt};
+use super::held::{DirectoryWarning, HeldDirectory};
+use super::state_files::{Content, StateFile};
+use super::{
+    Directories, Disk, DiskRef, Entry, FileRef, Identity, Lock, OpenMode, is_missing, is_temporary,
+};
+use crate::names::TEMPORARY_PREFIX;
+use oxkeeper_base::unpoisoned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
+
+/// The [`Disk`] through which a server reaches its files. It takes the configured paths, but
+/// resolves them in the directories that were opened at startup, wherever those are now.
+///
+/// It also remembers the last content of each state file, such as `acceptedEpoch`, which is
+/// written by a rename. So no writer can forget to tell the repair.
+pub struct DataDirectories {
+    disk: DiskRef,
+    paths: Directories,
+    /// Empty on a simulated disk, whose directories never move.
+    held: Vec<HeldDirectory>,
+    /// Locked while one of these files is changed or compared.
+    state_files: Mutex<BTreeMap<StateFile, Vec<u8>>>,
+}
+
+impl DataDirectories {
+    pub(crate) fn hold(disk: &DiskRef, paths: &Directories) -> io::Result<Self> {
+        let parents = BTreeSet::from([&paths.data, &paths.log]);
+        let held = parents.into_iter().filter(|_| disk.is_real());
+        Ok(Self {
+            disk: disk.clone(),
+            paths: paths.clone(),
+            held: held.map(|parent| HeldDirectory::open(parent)).collect::<io::Result<_>>()?,
+            state_files: Mutex::default(),
+        })
+    }
+
+    /// Remembers the existing state files that a member or a standalone server needs.
+    pub fn remember_state_files(&self, is_member: bool) {
+        let mut remembered = self.state_files();
+        for file in StateFile::ALL.into_iter().filter(|it| is_member || it.is_needed_standalone()) {
+            if let Ok(content) = self.read_stored(&file.path(&self.paths)) {
+                remembered.insert(file, content);
+            }
+        }
+    }
+
+    /// Returns why the configured paths are unusable, although the directories exist.
+    pub fn warning(&self) -> Option<DirectoryWarning> {
+        self.held.iter().find_map(HeldDirectory::warning)
+    }
+
+    /// Fails if this process may not list or change a directory.
+    pub fn check_permissions(&self) -> io::Result<()> {
+        self.held.iter().try_for_each(HeldDirectory::check_permissions)
+    }
+
+    /// Translates a configured path for a message, or for a reader that does not use this disk.
+    pub fn current_path(&self, path: &Path) -> PathBuf {
+        let mut moved = self.held.iter().filter(|held| !held.is_in_place());
+        let translate = |held: &HeldDirectory| -> Option<PathBuf> {
+            Some(held.current_path()?.join(path.strip_prefix(&held.path).ok()?))
+        };
+        moved.find_map(translate).unwrap_or_else(|| path.to_owned())
+    }
+
+    /// Returns the `version-2` directories that were deleted.
+    pub(crate) fn deleted(&self) -> impl Iterator<Item = &PathBuf> {
+        self.held.iter().filter(|held| held.is_deleted()).map(|held| &held.path)
+    }
+
+    pub(crate) fn recreate_deleted(&self) -> io::Result<()> {
+        self.held.iter().filter(|held| held.is_deleted()).try_for_each(HeldDirectory::recreate)
+    }
+
+    /// Returns places for a rescue snapshot if the snapshot directory is unusable, best first.
+    pub(crate) fn substitutes(&self) -> Vec<(DiskRef, PathBuf)> {
+        self.find(&self.paths.snapshots()).map(HeldDirectory::substitutes).unwrap_or_default()
+    }
+
+    /// Compares each state file with its remembered content.
+    pub(crate) fn compare_state_files(&self) -> Vec<(StateFile, io::Result<Content>)> {
+        let remembered = self.state_files();
+        let needed = remembered.iter().filter(|(file, _)| self.is_needed(**file));
+        needed.map(|(file, content)| (*file, self.compare(*file, content))).collect()
+    }
+
+    /// Writes a missing or corrupt state file again.
+    pub(crate) fn restore(&self, file: StateFile) -> io::Result<()> {
+        let remembered = self.state_files();
+        let Some(content) = remembered.get(&file) else { return Ok(()) };
+        let (path, directory) = (file.path(&self.paths), file.directory(&self.paths));
+        let (disk, directory) = self.resolve(&directory);
+        match self.compare(file, content) {
+            Ok(Content::Usable) => return Ok(()),
+            Ok(Content::Foreign) => {
+                let path = path.display();
+                return Err(io::Error::other(format!("this server did not write {path}")));
+            }
+            Err(error) if is_temporary(&error) => return Err(error),
+            Ok(Content::Corrupt) | Err(_) => {
+                set_aside_corrupt(&disk, &directory.join(file.name()))?
+            }
+        }
+        // The file's usual writer may be filling the usual temporary file right now.
+        let temporary = directory.join(format!("{TEMPORARY_PREFIX}state"));
+        replace(&disk, directory, &temporary, file.name(), content)?;
+        log::warn!("Restored the file {}", path.display());
+        Ok(())
+    }
+
+    /// After a move, `myid` belongs wherever the operator wants the next start to look.
+    fn is_needed(&self, file: StateFile) -> bool {
+        file != StateFile::MyId
+            || self.find(&self.paths.snapshots()).is_none_or(HeldDirectory::is_in_place)
+    }
+
+    fn compare(&self, file: StateFile, remembered: &[u8]) -> io::Result<Content> {
+        Ok(file.compare(remembered, &self.read_stored(&file.path(&self.paths))?))
+    }
+
+    fn read_stored(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let (disk, path) = self.resolve(path);
+        disk.read(path)
+    }
+
+    fn state_file(&self, path: &Path) -> Option<StateFile> {
+        let name = path.file_name()?;
+        StateFile::ALL.into_iter().find(|it| name == it.name() && it.path(&self.paths) == path)
+    }
+
+    fn state_files(&self) -> MutexGuard<'_, BTreeMap<StateFile, Vec<u8>>> {
+        unpoisoned(self.state_files.lock())
+    }
+
+    fn find(&self, directory: &Path) -> Option<&HeldDirectory> {
+        self.held.iter().find(|held| held.path == directory)
+    }
+
+    fn resolve<'a>(&self, path: &'a Path) -> (DiskRef, &'a Path) {
+        let held = self.held.iter().find_map(|held| held.resolve(path));
+        held.unwrap_or_else(|| (self.disk.clone(), path))
+    }
+}
+
+impl Disk for DataDirectories {
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        let (disk, directory) = self.resolve(directory);
+        disk.list(directory)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        let (disk, path) = self.resolve(path);
+        disk.exists(path)
+    }
+
+    fn identity(&self, path: &Path) -> io::Result<Identity> {
+        let (disk, path) = self.resolve(path);
+        disk.identity(path)
+    }
+
+    /// A running server creates no directory by its path.
+    fn create_directories(&self, _: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<FileRef> {
+        let (disk, path) = self.resolve(path);
+        disk.open(path, mode)
+    }
+
+    /// A lost state file reads as its remembered content, so that an update forgets nothing.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let Some(file) = self.state_file(path) else { return self.read_stored(path) };
+        let remembered = self.state_files();
+        match (self.read_stored(path), remembered.get(&file)) {
+            (Ok(found), Some(ours)) if file.compare(ours, &found) != Content::Corrupt => Ok(found),
+            (_, Some(ours)) => Ok(ours.clone()),
+            (stored, None) => stored,
+        }
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let ((disk, source), (_, target)) = (self.resolve(from), self.resolve(to));
+        let Some(file) = self.state_file(to) else { return disk.rename(source, target) };
+        let content = disk.read(source)?;
+        let mut remembered = self.state_files();
+        disk.rename(source, target)?;
+        remembered.insert(file, content);
+        Ok(())
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let (disk, name) = self.resolve(path);
+        let Some(file) = self.state_file(path) else { return disk.remove(name) };
+        let mut remembered = self.state_files();
+        let removed = disk.remove(name);
+        if removed.as_ref().err().is_none_or(is_missing) {
+            remembered.remove(&file);
+        }
+        removed
+    }
+
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        let (disk, directory) = self.resolve(directory);
+        disk.sync_directory(directory)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
+        // The server's own disk passes its locks on in a reload, which needs the configured path.
+        if path.parent().and_then(|it| self.find(it)).is_some_and(HeldDirectory::is_in_place) {
+            return self.disk.lock(path);
+        }
+        let (disk, path) = self.resolve(path);
+        disk.lock(path)
+    }
+}

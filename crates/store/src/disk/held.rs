@@ -1,0 +1,161 @@
+//! A `version-2` directory and its parent, held open so that the server follows a rename and can
+//! tell it from a deletion.
+
+use super::real::OpenDirectory;
+use super::{Disk as _, DiskRef, RealDisk, is_denied, is_missing};
+use crate::names::VERSION_DIRECTORY;
+use oxkeeper_base::unpoisoned;
+use oxkeeper_kernel::files::path_of;
+use rustix::fs::{Access, AtFlags, accessat};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::{fmt, fs, io};
+
+/// Why a start with the same configuration might not reach data that is not known to be lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryWarning {
+    /// The configured path no longer leads to the directory, which has the second path if known.
+    Moved(PathBuf, Option<PathBuf>),
+    /// A file or directory cannot be accessed, for this reason.
+    Inaccessible(PathBuf, String),
+}
+
+impl fmt::Display for DirectoryWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Moved(from, Some(to)) => {
+                write!(f, "{} was moved to {}", from.display(), to.display())
+            }
+            Self::Moved(from, None) => write!(f, "{} was moved or unmounted", from.display()),
+            Self::Inaccessible(path, why) => write!(f, "cannot access {}: {why}", path.display()),
+        }
+    }
+}
+
+pub(super) struct HeldDirectory {
+    /// The configured path.
+    pub path: PathBuf,
+    /// Replaced only by [`Self::recreate`].
+    open: Mutex<Arc<OpenDirectory>>,
+    /// `None` if the parent is not readable.
+    parent: Option<Arc<OpenDirectory>>,
+    device: u64,
+}
+
+impl HeldDirectory {
+    pub fn open(parent: &Path) -> io::Result<Self> {
+        let path = parent.join(VERSION_DIRECTORY);
+        let open = OpenDirectory::open_in(&RealDisk, &path)?;
+        Ok(Self {
+            path,
+            device: open.file.metadata()?.dev(),
+            open: Mutex::new(Arc::new(open)),
+            parent: OpenDirectory::open_in(&RealDisk, parent).ok().map(Arc::new),
+        })
+    }
+
+    /// Translates a configured path into an open directory and a path within it.
+    pub fn resolve<'a>(&self, path: &'a Path) -> Option<(DiskRef, &'a Path)> {
+        if let Some(name) = name_in(&self.path, path) {
+            return Some((self.directory(), name));
+        }
+        Some((self.parent.clone()?, name_in(self.path.parent()?, path)?))
+    }
+
+    /// Whether the configured path leads to this directory.
+    pub fn is_in_place(&self) -> bool {
+        self.is_at(&self.path).unwrap_or(false)
+    }
+
+    pub fn is_deleted(&self) -> bool {
+        let file = &self.directory().file;
+        // The link count alone is unreliable: some network file systems always report 0, and
+        // overlayfs may never do so.
+        let is_unlinked = file.metadata().map_or_else(|it| is_missing(&it), |it| it.nlink() == 0);
+        !self.is_in_place() && (is_unlinked || path_of(file).is_some_and(|(_, deleted)| deleted))
+    }
+
+    /// Returns where the directory is now, if that is known.
+    pub fn current_path(&self) -> Option<PathBuf> {
+        let (path, _) = path_of(&self.directory().file)?;
+        self.is_at(&path).unwrap_or(true).then_some(path)
+    }
+
+    pub fn warning(&self) -> Option<DirectoryWarning> {
+        let error = match self.is_at(&self.path) {
+            _ if self.is_deleted() => return None,
+            Ok(false) => {
+                return Some(DirectoryWarning::Moved(self.path.clone(), self.current_path()));
+            }
+            Ok(true) => self.check_permissions().err()?,
+            Err(error) => error,
+        };
+        Some(DirectoryWarning::Inaccessible(self.path.clone(), error.to_string()))
+    }
+
+    pub fn check_permissions(&self) -> io::Result<()> {
+        let wanted = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+        match accessat(&self.directory().file, ".", wanted, AtFlags::empty()) {
+            Err(error) if is_denied(&error.into()) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates a deleted directory again in its original parent, unless an operator has moved or
+    /// replaced it.
+    pub fn recreate(&self) -> io::Result<()> {
+        let refusal = |why: &str| io::Error::other(format!("{} was {why}", self.path.display()));
+        let name = Path::new(VERSION_DIRECTORY);
+        let parent = self.parent.as_deref().ok_or_else(|| refusal("deleted"))?;
+        if let Some((deleted_at, _)) = path_of(&self.directory().file)
+            && path_of(&parent.file).is_some_and(|(parent, _)| parent.join(name) != deleted_at)
+        {
+            return Err(refusal("moved and then deleted"));
+        }
+        parent.create_directories(name).map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => refusal("replaced by another directory"),
+            _ if is_missing(&error) => refusal("deleted together with its parent"),
+            _ => error,
+        })?;
+        parent.sync_directory(Path::new("."))?;
+        *unpoisoned(self.open.lock()) = Arc::new(OpenDirectory::open_in(parent, name)?);
+        Ok(())
+    }
+
+    /// Returns the directories along the configured path, nearest first, that are on the original
+    /// file system. Any other may be a mount point, whose files the next mount would hide.
+    pub fn substitutes(&self) -> Vec<(DiskRef, PathBuf)> {
+        let open = |path: &Path| -> Option<(DiskRef, PathBuf)> {
+            let file = OpenDirectory::open_in(&RealDisk, path).ok()?.file;
+            let is_original = file.metadata().ok()?.dev() == self.device;
+            let disk: DiskRef = Arc::new(OpenDirectory { file, is_shared: true });
+            is_original.then(|| (disk, path.to_owned()))
+        };
+        let configured = std::path::absolute(&self.path).unwrap_or_default();
+        // With a symbolic link, only the real path leads to the original file system.
+        let (real, _) = path_of(&self.directory().file).unwrap_or_default();
+        configured.ancestors().chain(real.ancestors()).filter_map(open).collect()
+    }
+
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        let held = self.directory().file.metadata()?;
+        match fs::metadata(path) {
+            Ok(found) => Ok((found.dev(), found.ino()) == (held.dev(), held.ino())),
+            Err(error) if is_missing(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn directory(&self) -> Arc<OpenDirectory> {
+        unpoisoned(self.open.lock()).clone()
+    }
+}
+
+/// Returns the name of a path in a directory, if it is that directory or an entry of it.
+fn name_in<'a>(directory: &Path, path: &'a Path) -> Option<&'a Path> {
+    if path == directory {
+        return Some(Path::new("."));
+    }
+    path.file_name().filter(|_| path.parent() == Some(directory)).map(Path::new)
+}

@@ -1,0 +1,67 @@
+//! Runs the store's file repair in a simulated member, as `server` does on its threads.
+
+use super::Member;
+use crate::machine;
+use crate::trace::trace;
+use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
+use std::io;
+
+/// The state of a member's file repair.
+#[derive(Default)]
+pub struct Repairs {
+    pub holds_writes: bool,
+    /// A repair has succeeded, so a restart must find everything. The world resets this.
+    pub is_reported: bool,
+}
+
+impl Member {
+    /// Checks the files, and repairs them if necessary.
+    pub fn repair_files(&mut self) {
+        let store = self.store.clone();
+        let is_intact = || store.lock().expect("one thread").check().is_ok_and(|it| it.is_empty());
+        if self.ledger.is_staging() {
+            return;
+        }
+        if is_intact() {
+            self.repairs.holds_writes = false;
+            return;
+        }
+        let outcome = repair(&store, self);
+        trace!("   {:?} repairs its files: {outcome:?}", self.peer().me());
+        self.repairs.is_reported = outcome.is_ok() && is_intact();
+    }
+}
+
+impl RepairedServer for Member {
+    fn hold_writes(&mut self, is_held: bool) {
+        self.repairs.holds_writes = is_held;
+    }
+
+    fn roll_log(&mut self) -> io::Result<()> {
+        self.ledger.log().roll().map(drop).map_err(io::Error::other)
+    }
+
+    fn record_committed(&mut self) {
+        self.remember();
+    }
+
+    /// Cannot wait for commits, so it behaves like a server whose wait has timed out.
+    fn settle(&mut self) -> io::Result<TreeState> {
+        let applied = self.tree.last_zxid();
+        if self.is_serving && Some(applied) >= self.lock().last_synced() {
+            return Ok(TreeState::Serving(applied));
+        }
+        Ok(self.peer().committed_tree().map_or(TreeState::Uncommitted, TreeState::Committed))
+    }
+
+    fn take_snapshot(&mut self, state: TreeState) -> io::Result<()> {
+        if matches!(state, TreeState::Committed(zxid) if zxid != self.tree.last_zxid()) {
+            return Err(io::ErrorKind::ResourceBusy.into());
+        }
+        if let Some(running) = self.snapshot.take() {
+            running.abandon(&mut self.tree);
+        }
+        self.snapshots += 1;
+        machine::first_snapshot(&mut self.store.lock().expect("one thread"), &mut self.tree)
+    }
+}

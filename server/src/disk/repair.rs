@@ -1,0 +1,95 @@
+//! Connects the store's file repair with the transaction writer, the tree and the snapshot thread.
+
+use crate::disk::last_committed::record;
+use crate::disk::snapshots::SnapshotRequests;
+use crate::disk::transaction_writer::PausedWriter;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::locks::unpoisoned;
+use oxkeeper_store::TxnLog;
+use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
+use std::io;
+use std::time::{Duration, Instant};
+
+/// Timeout for the writer to roll the log, and for the logged transactions to be committed.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Repairs the data files. The transaction writer passes its `log`, and other threads none.
+///
+/// # Errors
+/// The files are still missing or corrupt.
+pub fn run(
+    dispatcher: &Dispatcher,
+    snapshots: &SnapshotRequests,
+    log: Option<&mut TxnLog>,
+) -> io::Result<()> {
+    repair(&dispatcher.services.store, &mut Server { dispatcher, snapshots, log, paused: None })
+}
+
+struct Server<'a> {
+    dispatcher: &'a Dispatcher,
+    snapshots: &'a SnapshotRequests,
+    log: Option<&'a mut TxnLog>,
+    paused: Option<PausedWriter>,
+}
+
+impl RepairedServer for Server<'_> {
+    fn hold_writes(&mut self, is_held: bool) {
+        self.dispatcher.services.log_gate.set_held(is_held);
+    }
+
+    fn roll_log(&mut self) -> io::Result<()> {
+        if let Some(log) = &mut self.log {
+            return log.roll().map(drop).map_err(io::Error::other);
+        }
+        let gate = &self.dispatcher.services.log_gate;
+        gate.request_roll();
+        // This only wakes an idle writer. One that waits for its disk cannot pause, but it rolls.
+        drop(PausedWriter::wait_for(self.dispatcher, Duration::ZERO));
+        if wait_until(|| !gate.must_roll()) { Ok(()) } else { Err(stalled()) }
+    }
+
+    fn record_committed(&mut self) {
+        record(self.dispatcher, None);
+    }
+
+    fn settle(&mut self) -> io::Result<TreeState> {
+        let dispatcher = self.dispatcher;
+        if self.log.is_none() {
+            let through = unpoisoned(dispatcher.services.store.lock()).last_synced();
+            let is_serving = || dispatcher.services.status.get().is_serving();
+            let applied = || dispatcher.tree().last_zxid();
+            if wait_until(|| !is_serving() || Some(applied()) >= through) && is_serving() {
+                return Ok(TreeState::Serving(applied()));
+            }
+            self.paused = Some(PausedWriter::wait_for(dispatcher, TIMEOUT).ok_or_else(stalled)?);
+        }
+        let committed = dispatcher.core().peer().committed_tree();
+        Ok(committed.map_or(TreeState::Uncommitted, TreeState::Committed))
+    }
+
+    fn take_snapshot(&mut self, state: TreeState) -> io::Result<()> {
+        if let TreeState::Committed(zxid) = state {
+            return self.snapshots.take_at(self.dispatcher, zxid).map(drop);
+        }
+        // The highest urgency: a crash before the snapshot is complete loses data.
+        self.snapshots.raise_urgency();
+        self.snapshots.raise_urgency();
+        self.snapshots.take(self.dispatcher).map(drop)
+    }
+}
+
+/// Returns false after a timeout.
+fn wait_until(is_done: impl Fn() -> bool) -> bool {
+    let begun = Instant::now();
+    while !is_done() {
+        if begun.elapsed() > TIMEOUT {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    true
+}
+
+fn stalled() -> io::Error {
+    io::Error::other("the transaction log disk is full or stalled")
+}
