@@ -96,7 +96,9 @@ impl HeldDirectory {
 
     pub fn check_permissions(&self) -> io::Result<()> {
         let wanted = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
-        match accessat(&self.directory().file, ".", wanted, AtFlags::empty()) {
+        let access = |flags| accessat(&self.directory().file, ".", wanted, flags);
+        // The plain call ignores capabilities, and old sandboxes reject the other.
+        match access(AtFlags::empty()).or_else(|_| access(AtFlags::EACCESS)) {
             Err(error) if is_denied(&error.into()) => Err(error.into()),
             _ => Ok(()),
         }
