@@ -181,6 +181,60 @@ fn a_member_without_its_history_wins_no_election() {
     ensemble.assert_same_everywhere();
 }
 
+/// Cuts the record that contains `text` out of a member's only log, and returns that log.
+fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::PathBuf {
+    let directory = ensemble.members[index].server.data_directory().join("version-2");
+    let mut files = fs::read_dir(directory).expect("a directory").flatten();
+    let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
+    let log = log.expect("a log").path();
+    let (mut bytes, mut record) = (fs::read(&log).expect("readable"), 16..16);
+    while !String::from_utf8_lossy(&bytes[record.clone()]).contains(text) {
+        let length = u32::from_be_bytes(bytes[record.end + 8..][..4].try_into().expect("four"));
+        record = record.end..record.end + 13 + length as usize;
+    }
+    bytes.drain(record);
+    fs::write(&log, bytes).expect("writable");
+    log
+}
+
+/// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.
+#[test]
+fn two_members_with_a_gap_in_their_logs_return_with_their_writes() {
+    let mut ensemble = three("gaps in two logs", ours());
+    ensemble.start_led_by(1);
+    let mut writer = SequentialWriter::open(&ensemble, 0, "kept");
+    writer.write(5);
+    stop(&mut ensemble, &[2]);
+    writer.write(5);
+    SequentialWriter::open(&ensemble, 0, "dropped").write(2);
+    stop(&mut ensemble, &[0, 1]);
+    for index in [0, 1] {
+        let log = remove_record(&ensemble, index, "dropped");
+        let server = &mut ensemble.members[index].server;
+        server.spawn();
+        assert_eq!(server.wait_for_exit().code(), Some(1));
+        let text = server.log();
+        assert!(text.contains("Gap in the log"), "{text}");
+        let offset = text.rsplit(" at offset ").next().and_then(|rest| rest.split(':').next());
+        let offset = offset.expect("an offset").parse().expect("a number");
+        fs::File::options().write(true).open(log).and_then(|it| it.set_len(offset)).expect("ours");
+    }
+    for index in [2, 0, 1] {
+        ensemble.spawn(index);
+    }
+    for index in [0, 1] {
+        wait_for_log(&ensemble, index, &["but had reached"]);
+    }
+    stop(&mut ensemble, &[0]);
+    fs::write(ensemble.members[0].server.data_directory().join("initialize"), "").expect("ours");
+    ensemble.spawn(0);
+    for index in 0..3 {
+        ensemble.wait_until_serving(index);
+    }
+    assert_present(&ensemble, &writer.acknowledged);
+    ensemble.assert_same_everywhere();
+}
+
 /// Extends `zoo.cfg` from three servers to five, machine by machine: the third one first, together
 /// with the new ones.
 #[test]

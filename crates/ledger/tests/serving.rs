@@ -77,11 +77,13 @@ impl Leader {
         let disk = SimDisk::new();
         let shared: DiskRef = Arc::new(disk.clone());
         let load = |reader: &mut _| oxkeeper_tree::snapshot::load(reader, TreeOptions::default());
-        let mut store =
+        let open = || {
             Store::open(&shared, &Directories::one("/data"), &OpenOptions::default(), load)
                 .expect("opens")
-                .store;
-        take(&mut store, if base == 0 { Zxid::ZERO } else { at(base) });
+                .store
+        };
+        take(&mut open(), if base == 0 { Zxid::ZERO } else { at(base) });
+        let store = open();
         let mut log = store
             .txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() })
             .expect("lists");
