@@ -94,7 +94,7 @@ fn one_server_grows_to_three_and_shrinks_on_the_signal() {
     ensemble.create(1, "/first");
     ensemble.kill_all();
     for id in [2, 3] {
-        ensemble.start(id, 3, "");
+        ensemble.start(id, 3, "oxkeeper.bootstrapTimeoutMs=0");
     }
     // A wait becomes critical only after the two have had ample time to elect a leader.
     ensemble.expect(3, "hlth", "critical");
@@ -109,6 +109,25 @@ fn one_server_grows_to_three_and_shrinks_on_the_signal() {
     ensemble.kill_all();
     ensemble.start(1, 1, "");
     ensemble.create(1, "/first/second/third/fourth");
+}
+
+#[test]
+fn empty_servers_wait_for_the_one_with_the_data() {
+    let mut ensemble = Ensemble::new();
+    // A first installation comes up without server 2.
+    for id in [1, 3] {
+        ensemble.start(id, 3, "oxkeeper.bootstrapTimeoutMs=300");
+    }
+    ensemble.create(3, "/first");
+    ensemble.kill_all();
+
+    fs::remove_dir_all(ensemble.directory.path().join("1")).unwrap();
+    ensemble.start(1, 3, "oxkeeper.bootstrapTimeoutMs=-1");
+    ensemble.start(2, 3, "");
+    assert!(ensemble.expect(1, "hlth", "waits for server 3").contains("without a time limit"));
+    assert!(ensemble.expect(2, "hlth", "waits for server 3").contains("until 300 s"));
+    ensemble.start(3, 3, "");
+    ensemble.create(1, "/first/second");
 }
 
 #[test]

@@ -223,6 +223,7 @@ impl ServerConfig {
             last_counter: u32::MAX - options.unused_counters,
             reconfig_enabled: self.reconfig_enabled,
             listed_voters: ensemble.listed.as_ref().map(|listed| listed.voters().collect()),
+            bootstrap_timeout_ms: options.bootstrap_timeout_ms,
             has_size_signal: options.size_file.is_some(),
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,

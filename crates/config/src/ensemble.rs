@@ -102,6 +102,8 @@ pub struct MemberOptions {
     /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each
     /// epoch.
     pub unused_counters: u32,
+    /// oxkeeper.bootstrapTimeoutMs; `None` for no limit.
+    pub bootstrap_timeout_ms: Option<u64>,
     /// oxkeeper.ensembleSizeFile.
     pub size_file: Option<PathBuf>,
     /// oraclePath.

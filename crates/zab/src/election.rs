@@ -257,6 +257,13 @@ impl Election {
         self.gone.contains(&sid)
     }
 
+    /// Returns whether a voter has taken part in this election, and is still connected.
+    pub(crate) fn is_present(&self, sid: Sid) -> bool {
+        let has_voted = self.received.contains_key(&sid) || self.settled.contains_key(&sid);
+        let is_looking = self.heard.get(&sid) == Some(&false);
+        sid == self.me || ((has_voted || is_looking) && !self.is_gone(sid))
+    }
+
     /// Sets the oracle's answer (`oraclePath`), which counts only while two servers vote. With
     /// `true` one vote is enough; with `false` a server follows a leader that nobody else follows.
     pub fn set_oracle(&mut self, says: Option<bool>) {

@@ -178,7 +178,7 @@ impl Membership {
                 version: view.config.version,
             });
         }
-        view.founder.map(Wait::Founder)
+        view.founding.clone()
     }
 
     /// Decides what to do next. `answers` are those to the [`Action::Poll`] of the previous step.

@@ -70,6 +70,9 @@ pub struct PeerOptions {
     /// With `oxkeeper.autoReconfig`, the listed voters by ascending id. New servers found an
     /// ensemble only together with the first of them (`founder-takes-part`).
     pub listed_voters: Option<Vec<Sid>>,
+    /// How long empty servers wait for all listed voters (`oxkeeper.bootstrapTimeoutMs`); `None`
+    /// for no limit.
+    pub bootstrap_timeout_ms: Option<u64>,
     /// Whether `oxkeeper.ensembleSizeFile` is set.
     pub has_size_signal: bool,
     /// `standaloneEnabled`: a reconfiguration must leave two voters at least.
@@ -114,6 +117,7 @@ impl PeerOptions {
             last_counter: u32::MAX,
             reconfig_enabled: false,
             listed_voters: None,
+            bootstrap_timeout_ms: Some(300_000),
             has_size_signal: false,
             standalone_enabled: true,
             multi_address_enabled: false,

@@ -4,6 +4,7 @@
 //! before the next input. The peer does no I/O and reads no clock. When it needs a write to be
 //! durable, it waits for an input that confirms this.
 
+mod bootstrap;
 mod convergence;
 mod leadership_transfer;
 mod lease;
@@ -32,6 +33,7 @@ use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
+pub(crate) use bootstrap::Bootstrap;
 pub use lease::isolation::WITHOUT_PROSPECT_MS;
 pub use reload::{ServingState, Tail};
 
@@ -123,6 +125,7 @@ impl Peer {
         });
         history.remember(durable.held);
         let mut shared = Shared::new(options, config, history, durable);
+        shared.bootstrap = Bootstrap::begin(now_ms, &shared.options);
         if let Some(last_seen) = last_seen {
             shared.note_proposed(*last_seen);
             shared.outputs.clear();
@@ -191,6 +194,7 @@ impl Peer {
         }
         if is_tick {
             self.watch_leader(now_ms);
+            self.watch_bootstrap(now_ms);
         }
         self.settle_role(now_ms);
         if is_tick {
@@ -359,7 +363,11 @@ impl Peer {
         match &self.state {
             State::Ending { .. } => None,
             State::Pausing { until_ms } => Some(*until_ms),
-            State::Looking => self.election.as_ref().and_then(Election::next_timer_ms),
+            State::Looking => {
+                let election_ms = self.election.as_ref()?.next_timer_ms()?;
+                let bootstrap = self.shared.bootstrap.as_ref();
+                Some(bootstrap.map_or(election_ms, |it| it.until_ms.min(election_ms)))
+            }
             State::Leading(leading) => {
                 Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX)
             }

@@ -9,7 +9,7 @@ use crate::membership::Founding;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind};
-use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
+use crate::peer::{Bootstrap, Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
@@ -75,6 +75,7 @@ pub(crate) struct Shared {
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing.
     pub is_allowed_by_operator: bool,
+    pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
     pub heard: VoterSummary,
     /// The role ends because the leader lacks what is committed here: the election must not choose
@@ -141,6 +142,7 @@ impl Shared {
             announced: Some(0),
             standing: durable.standing,
             is_allowed_by_operator: durable.is_counted,
+            bootstrap: None,
             heard: VoterSummary::default(),
             refuses_leader: false,
             pause_ms: 0,
@@ -335,7 +337,9 @@ impl Shared {
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
-            && self.founding().is_none_or(|rule| rule.allows(&in_favour))
+            && self
+                .founding()
+                .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
     }
 
     /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
@@ -358,6 +362,7 @@ impl Shared {
         Some(Founding {
             listed: listed.clone(),
             stopped: listed.iter().copied().filter(is_stopped).collect(),
+            is_waiting: self.bootstrap.is_some(),
         })
     }
 

@@ -1413,6 +1413,51 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     }
 }
 
+/// Returns a new server with `oxkeeper.autoReconfig`.
+fn founder(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Server {
+    let listed_voters = Some(three().voters().collect());
+    let options = PeerOptions { listed_voters, bootstrap_timeout_ms, ..PeerOptions::new(Sid(me)) };
+    Server::member_with(&three(), Durable { standing: Standing::New, ..durable }, options)
+}
+
+#[test]
+fn only_empty_servers_wait_for_all_voters() {
+    for (case, voters, last, is_counted, timeout_ms, role) in [
+        ("one is absent", &[2][..], Zxid::ZERO, false, None, Role::Looking),
+        ("all take part", &[2, 3], Zxid::ZERO, false, None, Role::Following),
+        ("the candidate has data", &[2], z(0, 7), false, None, Role::Following),
+        ("override", &[2], Zxid::ZERO, true, None, Role::Following),
+        ("no wait", &[2], Zxid::ZERO, false, Some(0), Role::Following),
+    ] {
+        let mut server = founder(1, Durable { is_counted, ..Durable::default() }, timeout_ms);
+        for voter in voters {
+            server.notification(*voter, PeerState::Looking, 2, last, 0);
+        }
+        server.sleep();
+        assert_eq!(server.peer.role(), role, "{case}");
+    }
+}
+
+#[test]
+fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
+    let mut server = founder(2, Durable::default(), Some(3 * TICK_MS));
+    let deadline_ms = server.now_ms + 3 * TICK_MS;
+    server.notification(1, PeerState::Following, 2, Zxid::ZERO, 0);
+    server.give(Input::LinkUp { link: LinkId(1) });
+    let info = LearnerInfo {
+        sid: Some(1),
+        protocol_version: PROTOCOL_VERSION,
+        ..LearnerInfo::decode(None)
+    };
+    let mut lines =
+        server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
+    while server.now_ms < deadline_ms {
+        assert_eq!(lines, NOTHING);
+        lines = server.sleep();
+    }
+    assert_eq!(lines[0], "accept 1");
+}
+
 #[test]
 fn a_learner_keeps_what_is_committed() {
     let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });

@@ -51,12 +51,13 @@ impl Loader {
 
     /// Warns about options that need `oxkeeper.autoReconfig` if that is off.
     pub(super) fn check_membership_options(&mut self) {
-        let is_used =
-            self.is_written(rows::ENSEMBLE_SIZE_FILE) || self.is_written(rows::DISCARD_MEMBERSHIP);
+        let is_used = self.is_written(rows::ENSEMBLE_SIZE_FILE)
+            || self.is_written(rows::DISCARD_MEMBERSHIP)
+            || self.is_written(rows::BOOTSTRAP_TIMEOUT);
         if is_used && !self.get(rows::AUTO_RECONFIG) {
             self.warn(format!(
-                "{}: oxkeeper.ensembleSizeFile and oxkeeper.discardMembership have no effect \
-                 without oxkeeper.autoReconfig=true",
+                "{}: oxkeeper.bootstrapTimeoutMs, oxkeeper.ensembleSizeFile and \
+                 oxkeeper.discardMembership have no effect without oxkeeper.autoReconfig=true",
                 self.file.display()
             ));
         }

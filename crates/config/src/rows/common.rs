@@ -87,6 +87,14 @@ options! {
         status: EnsembleOnly(ByKey),
     }
 
+    /// With `oxkeeper.autoReconfig`, how long after its start an empty server waits for all listed
+    /// voters, one of which may have the data. Then a majority may found an empty ensemble. Set -1,
+    /// for no limit, after the first installation; 0 disables the wait. (Oxkeeper only.)
+    "oxkeeper.bootstrapTimeoutMs" as BOOTSTRAP_TIMEOUT: i64 => {
+        place: File, kind: Int { min: -1, max: i32::MAX as i64 }, default: "300000", unit: "ms",
+        status: EnsembleOnly(Set(|m, v| m.bootstrap_timeout_ms = u64::try_from(v.int()).ok())),
+    }
+
     /// With `oxkeeper.autoReconfig`, a file with the wanted number of voters, read four times a
     /// second. Servers beyond that number leave the voters at once, and the others remain voters
     /// when they restart. Without it, each server after the third leaves while it is stopped.

@@ -4,6 +4,7 @@ use super::{Election, ElectionOutput, Phase, vote_of};
 use crate::notification::Notification;
 use crate::quorum::Sid;
 use crate::vote::{PeerState, Vote};
+use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
 impl Election {
@@ -112,10 +113,15 @@ impl Election {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
         // A new leader would wait for these votes anyway, but would not notice an existing ensemble
         // meanwhile.
-        let is_founding = vote.peer_epoch <= self.candidate.epoch;
+        let founding = self.founding.as_ref().filter(|_| self.is_founding(vote));
         self.is_led(votes, vote)
-            && self.founding.as_ref().is_none_or(|rule| !is_founding || rule.allows(agrees))
+            && founding.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
+    }
+
+    /// Returns whether a new server would found an ensemble with this vote, instead of joining one.
+    pub(crate) fn is_founding(&self, vote: &Vote) -> bool {
+        vote.peer_epoch <= self.candidate.epoch
     }
 
     /// Returns whether a quorum of the active configuration has decided for this vote. Java also

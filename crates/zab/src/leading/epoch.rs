@@ -83,7 +83,7 @@ impl Leading {
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
-    pub(super) fn discover(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub fn discover(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }

@@ -1,11 +1,16 @@
 //! Decides which new servers may found an ensemble (`founder-takes-part`).
 //!
-//! Empty servers cannot tell a first start from a scale-up. An existing ensemble would consist of
-//! the first few listed servers, so the absent servers must not be a majority of any prefix of the
-//! list. That always requires the first server. From five servers on it requires more, because the
-//! first server may have lost its volume.
+//! Empty servers cannot tell a first start from the loss of their volumes, after which any absent
+//! voter may have the only copy of the data. So they wait for all voters until
+//! `oxkeeper.bootstrapTimeoutMs` has passed.
+//!
+//! Nor can they tell a first start from a scale-up, however long they wait. An existing ensemble
+//! would consist of the first few listed servers, so the absent servers must not be a majority of
+//! any prefix of the list. That always requires the first server. From five servers on it requires
+//! more, because the first server may have lost its volume.
 
 use crate::quorum::Sid;
+use oxkeeper_proto::Zxid;
 
 /// The rule for a server that has never been part of an ensemble.
 #[derive(Clone, Debug)]
@@ -14,10 +19,21 @@ pub(crate) struct Founding {
     pub listed: Vec<Sid>,
     /// Servers that are known not to run, and so cannot have a second leader.
     pub stopped: Vec<Sid>,
+    /// Whether the bootstrap timeout is still running.
+    pub is_waiting: bool,
 }
 
 impl Founding {
-    pub fn allows(&self, takes_part: impl Fn(Sid) -> bool) -> bool {
+    /// Returns whether a leader with this last zxid needs every listed voter.
+    pub fn needs_all(&self, last: Zxid) -> bool {
+        self.is_waiting && last == Zxid::ZERO
+    }
+
+    /// Returns whether these servers may found an ensemble whose history ends with `last`.
+    pub fn allows(&self, last: Zxid, takes_part: impl Fn(Sid) -> bool) -> bool {
+        if self.needs_all(last) {
+            return self.listed.iter().all(|sid| takes_part(*sid));
+        }
         let is_unknown = |sid: &&Sid| !takes_part(**sid) && !self.stopped.contains(sid);
         let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
         self.listed.first().is_none_or(|first| takes_part(*first))

@@ -18,7 +18,7 @@ fn view(voters: &str) -> View {
         epoch: 1,
         config: members(voters),
         proposed: None,
-        founder: None,
+        founding: None,
         is_transferring: false,
         followers: Vec::new(),
         successors: Vec::new(),
@@ -193,9 +193,17 @@ fn no_ensemble_is_founded_beside_a_possible_smaller_one() {
         ("1234567", "1267", "", false),
         ("1234567", "1357", "", true),
     ] {
-        let founding = Founding { listed: ids(listed).collect(), stopped: ids(stopped).collect() };
+        let founding = Founding {
+            listed: ids(listed).collect(),
+            stopped: ids(stopped).collect(),
+            is_waiting: false,
+        };
         let takes_part = |sid| ids(present).any(|other| other == sid);
-        assert_eq!(founding.allows(takes_part), is_allowed, "{present} of {listed}");
+        assert_eq!(
+            founding.allows(oxkeeper_proto::Zxid::ZERO, takes_part),
+            is_allowed,
+            "{present} of {listed}"
+        );
     }
 }
 

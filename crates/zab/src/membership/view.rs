@@ -1,6 +1,7 @@
 //! The state of a server that its membership decisions depend on, copied out of the [`Peer`] so
 //! that the caller can release the peer's lock.
 
+use super::Wait;
 use crate::config::Config;
 use crate::peer::Peer;
 use crate::quorum::Sid;
@@ -18,8 +19,8 @@ pub struct View {
     pub(super) config: Config,
     /// A configuration that is proposed and not committed.
     pub(super) proposed: Option<Config>,
-    /// The server without which this one founds no ensemble.
-    pub(super) founder: Option<Sid>,
+    /// The servers without which this one founds no ensemble.
+    pub(super) founding: Option<Wait>,
     pub(super) is_transferring: bool,
     /// On a leader, the followers that are in sync.
     pub(super) followers: Vec<Sid>,
@@ -41,7 +42,7 @@ impl View {
             epoch: peer.epoch(),
             config: config.clone(),
             proposed: (last_seen.version != config.version).then(|| last_seen.clone()),
-            founder: peer.required_founder(),
+            founding: peer.founding_wait(),
             is_transferring: peer.is_handing_over(),
             followers: followers().collect(),
             successors: followers().filter(|sid| peer.may_hand_over(Some(*sid))).collect(),

@@ -6,6 +6,13 @@ use std::collections::BTreeSet;
 /// What a server waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
+    /// It is empty, and waits for all listed voters.
+    Bootstrap {
+        /// The voters that take no part in the election.
+        absent: BTreeSet<Sid>,
+        /// `oxkeeper.bootstrapTimeoutMs`; `None` for no limit.
+        timeout_ms: Option<u64>,
+    },
     /// It is new, and founds no ensemble without this first listed server.
     Founder(Sid),
     /// It needs a quorum of its recorded voters, some of which are no longer listed.
@@ -38,17 +45,30 @@ impl Wait {
         const DNS: &str = "wait until cached DNS entries expire. If this persists, check that the \
                            host in this server's server.N line resolves to this server, and that \
                            firewalls allow its election port";
+        const START_ALL: &str = "start all listed servers, and check the network between them. To \
+                                 found an ensemble without the missing servers and their data, \
+                                 restart the others with db.autocreate=true, and remove that \
+                                 option afterwards";
         match self {
+            Self::Bootstrap { absent, timeout_ms } => (
+                format!(
+                    "this server is empty and waits for {}, which may have the ensemble's data. \
+                     It waits {} (oxkeeper.bootstrapTimeoutMs)",
+                    named(absent),
+                    match timeout_ms {
+                        Some(ms) => format!("until {} s after its start", ms.div_ceil(1000)),
+                        None => "without a time limit".to_owned(),
+                    }
+                ),
+                START_ALL.to_owned(),
+            ),
             Self::Founder(first) => (
                 format!(
                     "this server is new and waits for a leader. It founds an ensemble only \
                      together with server {first}, and not while the missing servers could be an \
                      existing ensemble"
                 ),
-                "start all listed servers, and check the network between them. To found an \
-                     ensemble without the missing servers and their data, restart the others with \
-                     db.autocreate=true, and remove that option afterwards"
-                    .to_owned(),
+                START_ALL.to_owned(),
             ),
             Self::RecordedVoters { voters, version } => (
                 format!(

@@ -210,11 +210,6 @@ impl Peer {
         }
     }
 
-    /// The first listed voter, until this server has been part of an ensemble.
-    pub(crate) fn required_founder(&self) -> Option<Sid> {
-        self.shared.founding()?.listed.first().copied()
-    }
-
     /// The id of this server.
     pub fn me(&self) -> Sid {
         self.shared.me()

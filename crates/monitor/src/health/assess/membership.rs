@@ -10,9 +10,10 @@ const ROLLOUT_GRACE_MS: u64 = 180_000;
 pub(super) fn finding(facts: &Facts, past: &HealthHistory) -> Option<Draft> {
     let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
     let (grace_ms, severity) = match wait {
-        Wait::Founder(_) | Wait::RecordedVoters { .. } | Wait::OtherLeader { .. } => {
-            (grace_period_ms(facts), Severity::Critical)
-        }
+        Wait::Bootstrap { .. }
+        | Wait::Founder(_)
+        | Wait::RecordedVoters { .. }
+        | Wait::OtherLeader { .. } => (grace_period_ms(facts), Severity::Critical),
         Wait::Remaining(_) => (grace_period_ms(facts), Severity::Warning),
         Wait::Surplus(_) | Wait::OwnAddress | Wait::Unreachable(_) => {
             (ROLLOUT_GRACE_MS, Severity::Warning)

@@ -1,0 +1,81 @@
+//! Times and reports the wait of an empty server for all listed voters (`founder-takes-part`).
+
+use super::{Peer, PeerOptions, State};
+use crate::membership::Wait;
+use log::warn;
+use oxkeeper_proto::Zxid;
+
+/// Exists from startup until `oxkeeper.bootstrapTimeoutMs` has passed or an ensemble exists.
+pub(crate) struct Bootstrap {
+    pub until_ms: u64,
+    /// Servers that start together find each other before this time, and log nothing.
+    quiet_until_ms: u64,
+    logged: Option<Wait>,
+}
+
+impl Bootstrap {
+    pub(super) fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
+        let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
+        (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {
+            until_ms: now_ms.saturating_add(timeout_ms),
+            quiet_until_ms: now_ms + options.tick_ms,
+            logged: None,
+        })
+    }
+}
+
+impl Peer {
+    /// Returns whom this server needs to found an ensemble, until it has been part of one.
+    pub(crate) fn founding_wait(&self) -> Option<Wait> {
+        let (rule, election) = (self.shared.founding()?, self.election.as_ref()?);
+        let absent = rule.listed.iter().copied().filter(|sid| !election.is_present(*sid));
+        let vote = election.vote();
+        let needs_all = election.is_founding(&vote) && rule.needs_all(Zxid(vote.zxid));
+        if needs_all && absent.clone().next().is_some() {
+            let timeout_ms = self.shared.options.bootstrap_timeout_ms;
+            return Some(Wait::Bootstrap { absent: absent.collect(), timeout_ms });
+        }
+        rule.listed.first().copied().map(Wait::Founder)
+    }
+
+    /// Logs the absent voters when they change, and stops waiting for them at the timeout.
+    pub(super) fn watch_bootstrap(&mut self, now_ms: u64) {
+        if self.shared.bootstrap.is_none() {
+            return;
+        }
+        let (Some(wait), Some(bootstrap)) = (self.founding_wait(), &mut self.shared.bootstrap)
+        else {
+            self.shared.bootstrap = None;
+            return;
+        };
+        let is_blocked = matches!(wait, Wait::Bootstrap { .. });
+        if now_ms >= bootstrap.until_ms {
+            if is_blocked {
+                warn!("oxkeeper.bootstrapTimeoutMs has passed; no longer waiting for all voters");
+            }
+            self.end_bootstrap(now_ms);
+        } else if is_blocked
+            && now_ms >= bootstrap.quiet_until_ms
+            && bootstrap.logged.as_ref() != Some(&wait)
+        {
+            let (what, remedy) = wait.describe();
+            warn!("Not serving: {what}. To continue, {remedy}");
+            bootstrap.logged = Some(wait);
+        }
+    }
+
+    /// Counts the votes or followers again, since nobody may repeat a message for a minute.
+    fn end_bootstrap(&mut self, now_ms: u64) {
+        self.shared.bootstrap = None;
+        match &mut self.state {
+            State::Looking => self.look(now_ms),
+            // Servers whose timeout passed earlier have elected this one.
+            State::Leading(leading) if !leading.has_quorum() => {
+                if let Err(reason) = leading.discover(now_ms, &mut self.shared) {
+                    self.leave(now_ms, reason);
+                }
+            }
+            _ => {}
+        }
+    }
+}
