@@ -1,5 +1,5 @@
-//! Resizes an ensemble of real processes with `oxkeeper.autoReconfig`. The simulator covers the
-//! orders and faults; this covers the options, the threads and the health check.
+//! Resizes and restores an ensemble of real processes with `oxkeeper.autoReconfig`. The simulator
+//! covers the orders and faults; this covers the options, the threads and the health check.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -48,6 +48,13 @@ impl Ensemble {
             let _ = process.kill();
             let _ = process.wait();
         }
+    }
+
+    fn restore(&self, arguments: &str) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+        command.args(["restore", "--member", "--move-aside"]).args(arguments.split(' '));
+        let output = command.current_dir(&self.directory).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     fn address(&self, id: usize) -> SocketAddr {
@@ -128,6 +135,35 @@ fn empty_servers_wait_for_the_one_with_the_data() {
     assert!(ensemble.expect(2, "hlth", "waits for server 3").contains("until 300 s"));
     ensemble.start(3, 3, "");
     ensemble.create(1, "/first/second");
+}
+
+#[test]
+fn restored_members_leave_the_data_of_another_alone() {
+    let mut ensemble = Ensemble::new();
+    for id in [1, 2, 3] {
+        ensemble.start(id, 3, "");
+    }
+    ensemble.create(3, "/kept");
+    ensemble.kill_all();
+    for id in [1, 2] {
+        ensemble.restore(&format!("--from 3 --to {id} --to-zxid 0 --bump-epoch 1000"));
+    }
+    for id in [3, 1] {
+        ensemble.start(id, 3, "");
+    }
+    ensemble.expect(1, "hlth", "but server 3 was not");
+    ensemble.kill_all();
+
+    for id in [1, 2] {
+        ensemble.start(id, 3, "");
+    }
+    ensemble.create(1, "/restored");
+    ensemble.kill_all();
+    for id in [1, 2, 3] {
+        ensemble.start(id, 3, "");
+    }
+    ensemble.expect(3, "hlth", "Its data is unchanged");
+    ensemble.create(2, "/restored/child");
 }
 
 #[test]

@@ -10,16 +10,18 @@ use oxkeeper_zab::{Durable, Sid};
 /// they are not as the member left them, and returns the state that consensus starts from.
 ///
 /// `is_counted` says that the operator lets a new member vote although a voter is missing
-/// (`newcomer-waits`). The file `initialize` has the same effect.
+/// (`newcomer-waits`) or was not restored (`restored-yields`). The file `initialize` has the same
+/// effect.
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.
 pub fn claims(store: &Store, me: Sid, is_counted: bool) -> Result<Durable, Corrupt> {
     let (found, logged) = (store.found(), store.logged());
-    let epochs =
-        store.epochs().load(StartFindings { server: Some(me.0), ..found }, logged, |zxid| {
-            store.mark_at(zxid)
-        })?;
+    let epochs = store.epochs().load(
+        StartFindings { server: Some(me.0), is_counted, ..found },
+        logged,
+        |zxid| store.mark_at(zxid),
+    )?;
     store.data_directories().remember_state_files(true);
     match epochs.standing {
         Standing::Gap => warn!(

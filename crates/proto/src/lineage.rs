@@ -84,7 +84,8 @@ pub enum Standing {
 ///
 /// Logs are purged, and this list is not. Two members can therefore compare their histories in an
 /// epoch of which one of them has only a snapshot. An entry with zxid 0 says that the history began
-/// empty, so that no epoch is missing from the list.
+/// empty, so that no epoch is missing from the list. A first entry with another zxid and no
+/// mark says that it began with a restored snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Begins(Vec<Milestone>);
 
@@ -106,6 +107,22 @@ impl Begins {
     /// Creates the list of an empty history, of which everything is known.
     pub fn of_nothing() -> Self {
         Self(vec![Milestone::default()])
+    }
+
+    /// Creates the list of a history that begins with a restored snapshot.
+    pub fn of_restore(snapshot: Zxid) -> Self {
+        Self(vec![Milestone::unmarked(snapshot)])
+    }
+
+    /// Returns the zxid of the restored snapshot with which the history begins.
+    pub fn restore_point(&self) -> Option<Zxid> {
+        let first = self.0.first()?;
+        (first.zxid > Zxid::ZERO && first.mark == Mark::UNKNOWN).then_some(first.zxid)
+    }
+
+    /// Returns whether the history was restored, and has no later epoch.
+    pub fn is_only_restore(&self) -> bool {
+        self.0.len() == 1 && self.restore_point().is_some()
     }
 
     /// Creates a list from transactions, oldest first. If they are not in order, the list is empty.

@@ -572,6 +572,42 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_eq!((loaded.standing, loaded.last_committed, loaded.accepted), (Standing::New, None, 1));
 }
 
+#[test]
+fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
+    let (disk, point) = (SimDisk::new(), Zxid::new(1001, 0));
+    let mut store = open(&disk).unwrap().store;
+    store.epochs().set_accepted(1).unwrap();
+    // ZooKeeper was the last to run here.
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        disk.put(&Path::new(DIRECTORY).join(name), b"2000");
+    }
+    begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
+    common::write_snapshot(&mut store, point, Compression::None, 40).unwrap();
+    drop(store);
+    let start = |disk: &SimDisk, is_counted| {
+        let store = open(disk).unwrap().store;
+        let found = StartFindings { is_counted, ..store.found() };
+        let loaded = store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).unwrap();
+        loaded.begins.restore_point()
+    };
+    assert_eq!([false, true, false].map(|it| start(&disk, it)), [Some(point), None, Some(point)]);
+
+    for is_replaced in [false, true] {
+        let disk = disk.fork();
+        let mut store = open(&disk).unwrap().store;
+        store.epochs().set_accepted(2001).unwrap();
+        if is_replaced {
+            let name = format!("snapshot.{point:x}");
+            let bytes = shared(&disk).read(&Path::new(DIRECTORY).join(&name)).unwrap();
+            disk.put(&Path::new(DIRECTORY).join(format!("oxkeeper.tmp.staged.{name}")), &bytes);
+            store.adopt_staged(point).unwrap();
+        }
+        store.epochs().set_current(2001).unwrap();
+        drop(store);
+        assert_eq!(start(&disk, false).is_none(), is_replaced);
+    }
+}
+
 /// An operator has put an older copy there, and Java's server has gone on from it. What the record
 /// holds as committed is of another life.
 #[test]

@@ -8,6 +8,7 @@
 //! that. The wait only improves the choice and is not needed for safety.
 
 mod decision;
+mod restored;
 #[cfg(test)]
 mod tests;
 mod unreachable;
@@ -24,6 +25,8 @@ use bytes::Bytes;
 use log::{info, warn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use unreachable::Unreachable;
+
+pub(crate) use restored::Restored;
 
 /// The longest wait for a vote while clients wait, milliseconds.
 const URGENT_WAIT_MS: u64 = 200;
@@ -140,6 +143,7 @@ pub struct Election {
     designated: Option<Sid>,
     /// The votes that a new ensemble needs (`founder-takes-part`).
     pub(crate) founding: Option<Founding>,
+    pub(crate) restored: Option<Restored>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
     proposal: Vote,
@@ -203,6 +207,7 @@ impl Election {
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
             founding: None,
+            restored: None,
             auto_reconfig: false,
             proposal: nobody,
             is_first_proposal: true,
@@ -346,8 +351,11 @@ impl Election {
             .max((vote.peer_epoch, vote.zxid));
         // A server without weight cannot lead, and its acknowledgements have committed nothing.
         let is_candidate = |sid: &Sid| *sid != vote.leader && self.may_lead(*sid);
+        // A restored server understates its epoch, but may have the only copy of recent writes.
+        let by_data = |(epoch, zxid): (i64, i64)| (epoch.max(zxid >> 32), zxid);
         let is_outbid = |(sid, offer): (&Sid, &(i64, i64))| {
-            *offer > leaders && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
+            let is_later = *offer > leaders || by_data(*offer) > by_data(leaders);
+            is_later && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
         };
         VoterSummary {
             is_outbid: self.offers.iter().any(is_outbid),
@@ -562,6 +570,9 @@ impl Election {
             notification.zxid,
             notification.version,
         );
+        if let Some(restored) = &mut self.restored {
+            restored.hear(from, &vote_of(&notification, 0));
+        }
         let looks = state == PeerState::Looking;
         if looks {
             // The vote of a server that leads or follows carries an outdated zxid.
@@ -618,6 +629,11 @@ impl Election {
         } else if self.voters.contains(&notification.leader) {
             let known = self.offers.entry(notification.leader).or_default();
             *known = (*known).max(offer);
+            // No member of an ensemble votes for a restored server. So the sender has been emptied
+            // or restored since its last offer, and its vote for itself was superseded in transit.
+            if notification.peer_epoch == Restored::EPOCH {
+                self.offers.entry(from).and_modify(|own| *own = offer.min(*own));
+            }
         }
     }
 

@@ -5,12 +5,13 @@
 //! directories, and the learner may then have the only copy of acknowledged writes. So the learner
 //! describes its history ([`HistorySummary`]), and the leader compares the marks of the
 //! transactions. The answer is [`HistoryMatch::Lacks`] only if that is proven, since it keeps the
-//! learner out of the ensemble until an operator decides.
+//! learner out of the ensemble until an operator decides. The exception is a restored history,
+//! which cannot be compared before its snapshot: the learner has to show that it belongs to it.
 
 use crate::history::{History, Lookup};
 use crate::packet::{HistoryMatch, HistorySummary};
 use oxkeeper_proto::lineage::EpochBegin;
-use oxkeeper_proto::{Milestone, Zxid};
+use oxkeeper_proto::{Begins, Mark, Milestone, Zxid};
 
 /// Returns the answer of the leader that has this history to a learner that has this past.
 pub(crate) fn compare_histories(
@@ -20,6 +21,9 @@ pub(crate) fn compare_histories(
 ) -> HistoryMatch {
     // An uncommitted tail may be missing here, but no other transaction can have its zxid.
     if matches!(history.seek(past.last.zxid), Lookup::At(ours) if ours.differs(past.last.mark)) {
+        return HistoryMatch::Lacks;
+    }
+    if has_missed_restore(history, past) {
         return HistoryMatch::Lacks;
     }
     let Some(committed) = past.last_committed else {
@@ -39,6 +43,50 @@ pub(crate) fn compare_histories(
         // One of the marks is unknown, or the transaction is no longer in memory.
         Lookup::At(_) | Lookup::Earlier => compare_epochs(history, past.begin, committed.zxid),
     }
+}
+
+/// Returns a learner's [`HistorySummary::begin`].
+pub(crate) fn identifying_begin(
+    begins: &Begins,
+    last: Zxid,
+    committed: Option<Milestone>,
+) -> Option<Milestone> {
+    // The same backup may be restored twice, so only what followed identifies a restore.
+    if let Some(first) = uncovered_restore(begins, committed).and(begins.list().get(1)) {
+        return Some(*first);
+    }
+    match begins.of_epoch(committed.map_or(last, |at| at.zxid).epoch()) {
+        EpochBegin::At(begin) => Some(begin),
+        EpochBegin::Absent | EpochBegin::Unknown => None,
+    }
+}
+
+/// Returns the restore point, unless `committed` is of a later epoch and so can be compared.
+fn uncovered_restore(begins: &Begins, committed: Option<Milestone>) -> Option<Zxid> {
+    begins
+        .restore_point()
+        .filter(|point| committed.is_none_or(|at| at.zxid.epoch() <= point.epoch()))
+}
+
+/// Returns whether this history begins with a restore, and the learner has other data
+/// (`restore-spares-others`). Its whole log counts as committed: after a crash its record is stale,
+/// and the members that acknowledged the last writes with it may be the restored ones.
+fn has_missed_restore(history: &History, past: &HistorySummary) -> bool {
+    let (begins, last) = (history.begins(), past.last.zxid);
+    let Some(point) = uncovered_restore(begins, past.last_committed) else { return false };
+    let has_served = past.was_member || past.last_committed.is_some();
+    let is_contained = last <= Zxid::ZERO
+        || last == point
+        || matches!(history.seek(last), Lookup::At(ours) if ours.is_same(past.last.mark));
+    let continues_restore = match past.begin {
+        Some(begin) if !begins.list().contains(&begin) => false,
+        Some(begin) if begin.mark != Mark::UNKNOWN => true,
+        // Only a standalone server continues the restored epoch.
+        begin if last.epoch() == point.epoch() => begin.is_some(),
+        // A learner on 0.3.0, or with `forceSync=no`, may name no transaction after the restore.
+        _ => matches!(begins.of_epoch(last.epoch()), EpochBegin::At(_)),
+    };
+    has_served && !is_contained && !continues_restore
 }
 
 /// Returns whether the epoch of `zxid` began with another transaction here than `theirs`. False if
@@ -80,7 +128,6 @@ mod tests {
     use super::*;
     use crate::history::End;
     use bytes::Bytes;
-    use oxkeeper_proto::Begins;
     use std::collections::VecDeque;
 
     const fn z(epoch: u32, counter: u32) -> Zxid {
@@ -96,6 +143,38 @@ mod tests {
 
     fn milestone(zxid: Zxid, life: u8) -> Milestone {
         Milestone::of(zxid, &payload(zxid, life))
+    }
+
+    /// The leader was restored at (3,4), has continued in epochs 5 and 7, and has just restarted.
+    #[test]
+    fn a_restored_history_admits_only_its_own_members() {
+        let point = Milestone::unmarked(z(3, 4));
+        let (ours, other) = (|epoch| milestone(z(epoch, 1), 1), |epoch| milestone(z(epoch, 1), 2));
+        let mut history = History::new(Zxid::ZERO, 0, 0);
+        history.reset(&End { at: ours(7), begins: Begins::new(vec![point, ours(5), ours(7)]) });
+        for (case, begins, last, committed, is_refused) in [
+            ("before a bumped epoch", vec![other(2)], z(2, 9), Some(z(2, 9)), true),
+            ("stale record", vec![other(3)], z(3, 9), Some(z(3, 2)), true),
+            ("no record", vec![], z(3, 9), None, true),
+            ("later epoch", vec![other(3), other(4)], z(4, 9), Some(z(4, 9)), true),
+            ("earlier restore", vec![point, other(5)], z(5, 9), Some(z(3, 4)), true),
+            ("exactly the backup", vec![other(3)], z(3, 4), Some(z(3, 4)), false),
+            ("no writes", vec![], Zxid::ZERO, None, false),
+            ("member, stale record", vec![point, ours(5)], z(5, 9), Some(z(3, 4)), false),
+            ("member, uncommitted epoch", vec![point, ours(5), ours(6)], z(6, 1), None, false),
+            ("member on 0.3.0", vec![ours(5)], z(5, 9), Some(z(3, 4)), false),
+        ] {
+            let last_committed = committed.map(Milestone::unmarked);
+            let past = HistorySummary {
+                was_member: true,
+                current: 6,
+                last: Milestone::unmarked(last),
+                last_committed,
+                begin: identifying_begin(&Begins::new(begins), last, last_committed),
+            };
+            let answer = compare_histories(&history, &past, true);
+            assert_eq!(answer == HistoryMatch::Lacks, is_refused, "{case}");
+        }
     }
 
     /// Each row: the learner's last transaction and the one that it holds as committed, each with

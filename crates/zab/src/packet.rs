@@ -244,6 +244,7 @@ pub struct HistorySummary {
     /// The last transaction that it knows to be committed.
     pub last_committed: Option<Milestone>,
     /// The first transaction in the epoch of `last_committed`, or in that of `last` without one.
+    /// Until a commit after a restore is known, the first transaction after that restore.
     pub begin: Option<Milestone>,
 }
 

@@ -13,7 +13,7 @@ mod status;
 mod waiting;
 
 use crate::config::{Config, Member};
-use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
+use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, Restored};
 use crate::following::{Following, Upstream};
 use crate::history::{End, History};
 use crate::leading::Leading;
@@ -24,7 +24,7 @@ use crate::observer_master::ObserverMaster;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
-use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of};
 use crate::vote::PeerState;
 use bytes::Bytes;
 use lease::failure_detection::Suspicions;
@@ -133,6 +133,11 @@ impl Peer {
         let mut election = Election::new(me, shared.is_observer(), times, &shared.config);
         election.auto_reconfig = shared.options.listed_voters.is_some();
         election.set_config(&shared.config, Some(shared.last_seen()));
+        if shared.is_restored() {
+            // A `currentEpoch` that the restore has kept belongs to the replaced history.
+            shared.current = epoch_of(shared.history.last_logged());
+            election.restored = Some(Restored::new(shared.history.last_logged()));
+        }
         let mut peer = Self {
             shared,
             election: Some(election),
@@ -302,6 +307,7 @@ impl Peer {
         }
         self.poll_election(now_ms);
         self.recheck_promise(now_ms);
+        self.report_restore();
     }
 
     /// Checks again whether the promise of a new server counts, after the election has heard more
@@ -513,9 +519,10 @@ impl Peer {
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
         let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
+        election.restored.take_if(|_| !self.shared.is_restored());
         let candidate = Candidate {
             zxid: self.shared.history.last_logged().0,
-            epoch: self.shared.current,
+            epoch: if election.restored.is_some() { Restored::EPOCH } else { self.shared.current },
             has_gap,
         };
         election.founding = self.shared.founding();

@@ -4,7 +4,7 @@ use crate::config::{Config, MemberRole};
 use crate::history::{End, History};
 use crate::lease::state::Leases;
 use crate::lease::timeout::PauseTracker;
-use crate::lineage::compare_histories;
+use crate::lineage::{compare_histories, identifying_begin};
 use crate::membership::Founding;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
@@ -15,7 +15,6 @@ use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
@@ -494,14 +493,15 @@ impl Shared {
         self.standing == Standing::Whole && self.current > 0
     }
 
+    /// Whether this server was restored, and has not been part of an ensemble since.
+    pub fn is_restored(&self) -> bool {
+        self.standing == Standing::New && self.history.begins().is_only_restore()
+    }
+
     /// Returns what this server tells a leader about its history.
     pub fn past(&self) -> HistorySummary {
         let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
-        let begin =
-            match self.history.begins().of_epoch(last_committed.unwrap_or(last).zxid.epoch()) {
-                EpochBegin::At(begin) => Some(begin),
-                _ => None,
-            };
+        let begin = identifying_begin(self.history.begins(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
             current: self.current,

@@ -51,6 +51,13 @@ pub enum Obstacle {
         /// The epoch that was promised here.
         promised: i64,
     },
+    /// This server was restored, and another member was not (`restored-yields`).
+    Restored {
+        /// The last zxid here.
+        last: Zxid,
+        /// The other member.
+        unrestored: Sid,
+    },
     /// The given server was elected, and its quorum port does not answer.
     Unreachable(Sid),
     /// This leader has closed several links in a row without an answer.
@@ -69,7 +76,8 @@ impl Obstacle {
     #[must_use]
     pub fn member(self) -> Option<Sid> {
         match self {
-            Self::Newcomer | Self::Gap => None,
+            // A restored server also waits for a member that has stopped.
+            Self::Newcomer | Self::Gap | Self::Restored { .. } => None,
             Self::VoteUncounted(sid)
             | Self::LeaderLacks { leader: sid, .. }
             | Self::PromisedLater { leader: sid, .. }
@@ -100,6 +108,10 @@ impl Obstacle {
             Self::PromisedLater { leader, offered, promised } => format!(
                 "this server cannot join: leader {leader}'s epoch, {offered:x}, is lower than the \
                  accepted epoch {promised:x}. It waits for a higher epoch"
+            ),
+            Self::Restored { last, unrestored } => format!(
+                "this server waits: it was restored from a backup, with zxid {last}, but server \
+                 {unrestored} was not, and may have committed writes that the backup lacks"
             ),
             Self::Unreachable(sid) => {
                 format!("server {sid} won the election, but its quorum port does not answer")
@@ -147,6 +159,10 @@ impl Obstacle {
             Self::PromisedLater { .. } => {
                 format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")
             }
+            Self::Restored { .. } => format!(
+                "to keep the ensemble's data, {ASIDE}. To return to the backup, stop all members, \
+                 restore each of them, and start them again. See docs/runbooks/cannot-join.md"
+            ),
             Self::Unreachable(sid) => format!(
                 "correct the host and the first port in the line server.{sid}, and open that port \
                  in the firewalls between all members"

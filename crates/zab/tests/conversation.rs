@@ -1458,6 +1458,42 @@ fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
     assert_eq!(lines[0], "accept 1");
 }
 
+fn restored(last: Zxid) -> Durable {
+    let (epoch, begins) = (last.epoch().into(), oxkeeper_proto::Begins::of_restore(last));
+    Durable { standing: Standing::New, begins, ..durable(last, epoch, epoch) }
+}
+
+#[test]
+fn restored_servers_wait_until_the_last_member_is_restored() {
+    let bumped = z(1002, 0);
+    let mut server = Server::member(3, &three(), restored(bumped), 500);
+    server.notification(1, PeerState::Looking, 1, z(2, 9), 2);
+    server.notification(2, PeerState::Looking, 3, bumped, 0);
+    server.give(Input::ElectionLink { peer: Sid(1), is_up: false });
+    assert_eq!(server.sleep(), NOTHING);
+    let obstacle = |server: &Server| server.peer.waiting(server.now_ms).unwrap().obstacle;
+    assert!(obstacle(&server).unwrap().what().contains("server 1 was not"));
+    assert_eq!(server.notification(1, PeerState::Looking, 3, bumped, 0), ["listen true"]);
+    assert_eq!(obstacle(&server), None);
+}
+
+#[test]
+fn a_restored_tree_is_not_continued_under_an_unrestored_leader() {
+    let mut server = learner(restored(z(2, 3)));
+    server.promises(9);
+    server.sleep();
+    assert_eq!(server.hears_plain(PacketKind::DIFF, z(9, 9)), ["close", "dial 3"]);
+    server.link_up();
+    assert_eq!(server.hears(leader_info(9)), ["ACKEPOCH 0:0 -1"]);
+}
+
+#[test]
+fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
+    let mut server = newcomer((z(2, 3), 2));
+    server.promises(5);
+    assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 4), 0), LEFT);
+}
+
 #[test]
 fn a_learner_keeps_what_is_committed() {
     let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });

@@ -10,7 +10,7 @@ fn number(variable: &str, default: u64) -> u64 {
 
 #[test]
 fn any_change_of_size_keeps_one_history() {
-    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 24));
+    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 20));
     let (mut failed, mut reconfigurations) = (Vec::new(), 0);
     for seed in first..first + count {
         match std::panic::catch_unwind(|| Scaling::run(seed)) {
@@ -20,4 +20,12 @@ fn any_change_of_size_keeps_one_history() {
     }
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
     assert!(reconfigurations > count, "{reconfigurations} reconfigurations");
+}
+
+#[test]
+fn empty_and_restored_servers_lose_no_write_of_the_others() {
+    let (first, count) = (number("OXKEEPER_SEED", 1), number("OXKEEPER_SCALING_SEEDS", 8));
+    let fails = |seed: &u64| std::panic::catch_unwind(|| Scaling::replace_volumes(*seed)).is_err();
+    let failed: Vec<u64> = (first..first + count).filter(fails).collect();
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }

@@ -68,6 +68,11 @@ impl Record {
         Some(record)
     }
 
+    /// Whether the files were restored, and have not been part of an ensemble since.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.is_new && self.begins.is_only_restore()
+    }
+
     /// Returns the text of the file.
     pub fn to_text(&self) -> String {
         let mut text = TITLE.to_owned();

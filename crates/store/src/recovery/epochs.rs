@@ -66,6 +66,16 @@ fn find_hole(logged: &Logged, record: &Record) -> Option<Zxid> {
     logged.lacks(committed).then_some(committed)
 }
 
+/// Records the restore point if a new server's history is only a snapshot. Recognising a restore by
+/// its result also covers those by earlier releases, and a snapshot that was copied by hand.
+fn note_restore(record: &mut Record, logged: &Logged) {
+    let is_only_snapshot =
+        logged.behind > Zxid::ZERO && logged.last == Milestone::unmarked(logged.behind);
+    if record.is_new && record.last_committed.is_none() && is_only_snapshot {
+        record.begins = Begins::of_restore(logged.behind);
+    }
+}
+
 /// The epoch files and the record of a directory. Clones share a lock for changes of the record.
 #[derive(Clone)]
 pub struct EpochFiles {
@@ -147,7 +157,7 @@ impl EpochFiles {
             Some(record) if is_announced => record.next.max(current),
             _ => current,
         };
-        let new = Record {
+        let mut new = Record {
             server: found.server,
             accepted,
             current,
@@ -157,6 +167,10 @@ impl EpochFiles {
             begins,
             lost_log: None,
         };
+        note_restore(&mut new, logged);
+        if new.is_restored() && (found.is_initialized || found.is_counted) {
+            new.begins = Begins::default();
+        }
 
         // With a gap nothing is written. The old record is the evidence, and each start must find
         // the gap again until a leader has filled it (`gap-has-no-vote`).
@@ -230,7 +244,8 @@ impl EpochFiles {
     /// When the directory once had more transactions than now, or the record cannot be written.
     pub fn load_alone(&self, found: StartFindings, logged: &Logged) -> Result<(), Corrupt> {
         let _changing = self.lock();
-        let record = self.record_or_files();
+        let mut record = self.record_or_files();
+        note_restore(&mut record, logged);
 
         // No leader can supply what a standalone server has lost. So it refuses to start on any
         // sign of loss, unless the operator has accepted the loss with the file `initialize`.
@@ -446,12 +461,28 @@ impl EpochFiles {
     /// When the disk fails.
     pub fn reset(&self) -> io::Result<()> {
         let _changing = self.lock();
+        let record = self.record_or_files();
+        // Java may have raised `currentEpoch` above the record. The next start would take that for
+        // a catch-up after the restore.
+        let current = record.current.max(self.record_of_files().current);
         self.write_record(&Record {
             is_new: true,
+            current,
+            next: current,
             last_committed: None,
             begins: Begins::default(),
-            ..self.record_or_files()
+            ..record
         })
+    }
+
+    /// Removes the restore point of a member that takes a leader's history instead. After a crash
+    /// it would otherwise count as the beginning of that history.
+    pub(crate) fn forget_restore(&self) -> io::Result<()> {
+        let _changing = self.lock();
+        match self.read_record().filter(Record::is_restored) {
+            Some(record) => self.write_record(&Record { begins: Begins::default(), ..record }),
+            None => Ok(()),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {

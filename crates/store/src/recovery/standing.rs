@@ -24,6 +24,8 @@ pub struct StartFindings {
     /// The operator has put the file `initialize` there, and confirms that these files are all
     /// there is.
     pub is_initialized: bool,
+    /// The operator has set `db.autocreate=true`, so that a new member does not wait.
+    pub is_counted: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.

@@ -44,6 +44,7 @@ impl Store {
     /// When the disk fails.
     pub fn adopt_staged(&mut self, last: Zxid) -> io::Result<()> {
         let old_ends_later = Files::list(&self.disk, &self.directories)?.end()? > Some(last);
+        self.epochs().forget_restore()?;
         self.adopt(last, if old_ends_later { GIVEN_UP } else { REPLACED })
     }
 

@@ -79,6 +79,7 @@ impl Election {
 
     pub(super) fn is_refused(&self, vote: &Vote) -> bool {
         self.refused.get(&vote.leader) == Some(&vote.zxid)
+            || self.restored.as_ref().is_some_and(|restored| restored.conflicts_with(vote))
     }
 
     /// Returns whether the leader of a server that has decided has transferred leadership since.
@@ -115,6 +116,7 @@ impl Election {
         // meanwhile.
         let founding = self.founding.as_ref().filter(|_| self.is_founding(vote));
         self.is_led(votes, vote)
+            && self.restored.as_ref().is_none_or(|restored| restored.allows(vote))
             && founding.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }

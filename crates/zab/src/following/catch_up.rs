@@ -3,6 +3,7 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
+use crate::election::Restored;
 use crate::history::Lookup;
 use crate::lineage::compare_epochs;
 use crate::observer_master::ObserverMaster;
@@ -24,7 +25,10 @@ impl Following {
         let last = self.common.unwrap_or(shared.history.last_logged());
         let milestones = || packet::decode_milestones(packet.data.as_deref());
         self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
-        if shared.has_diverged && self.is_continued {
+        // A restored tree need not be the one that the ensemble had at that zxid: the restore may
+        // have expired sessions, or used the backup of another ensemble.
+        let is_unverified = shared.is_restored() && shared.heard.leader_epoch > Restored::EPOCH;
+        if (shared.has_diverged || is_unverified) && self.is_continued {
             // The tree here is wrong, and a DIFF or TRUNC would preserve it. ACKEPOCH had to name
             // the true end of the log for the promise to count. On a second link it need not, and
             // can ask for a snapshot.

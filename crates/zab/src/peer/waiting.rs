@@ -40,6 +40,18 @@ impl Peer {
         }
     }
 
+    /// Reports the unrestored member for which a restored server waits, when that changes.
+    pub(super) fn report_restore(&mut self) {
+        let election = self.election.as_ref().filter(|_| matches!(self.state, State::Looking));
+        match election.and_then(|election| election.restored.as_ref()?.obstacle()) {
+            Some(obstacle) if self.shared.obstacle == Some(obstacle) => {}
+            Some(obstacle) => self.shared.report_obstacle(obstacle),
+            None => {
+                self.shared.obstacle.take_if(|it| matches!(it, Obstacle::Restored { .. }));
+            }
+        }
+    }
+
     /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a
     /// ZooKeeper leader does not say it, and a standalone server does not look.
     pub fn is_stalled(&self) -> bool {

@@ -5,6 +5,8 @@
 //! and stop pods in any order under crashes and partitions, and delete volumes. They must be safe,
 //! and must recover once all pods run again.
 
+mod replacements;
+
 use super::*;
 use oxkeeper_zab::Departure;
 use oxkeeper_zab::membership::{Action, Answer, Answers, Membership, View};

@@ -59,7 +59,7 @@ fn kind(obstacle: Obstacle) -> Kind {
         Obstacle::Gap => Kind::HistoryGap,
         Obstacle::VoteUncounted(_) => Kind::VoteUncounted,
         Obstacle::LeaderLacks { .. } => Kind::HistoryDiffers,
-        Obstacle::PromisedLater { .. } => Kind::EpochPromised,
+        Obstacle::PromisedLater { .. } | Obstacle::Restored { .. } => Kind::EpochPromised,
         Obstacle::Unreachable(_) => Kind::LeaderUnreachable,
         Obstacle::TurnedAway(_) => Kind::LinkRefused,
         Obstacle::OtherAddress { .. } => Kind::AddressDiffers,

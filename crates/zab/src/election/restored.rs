@@ -1,0 +1,58 @@
+//! The votes of a restored server that has not joined an ensemble yet (`restored-yields`).
+//!
+//! Its zxid proves nothing: `--bump-epoch` may have raised it, or the backup may be of another
+//! ensemble. So it votes with epoch 0, and outranks only empty and other restored servers. But it
+//! does not support an unrestored candidate with a lower zxid either, because the operator may be
+//! about to restore that one too. It waits.
+
+use crate::quorum::Sid;
+use crate::shared::epoch_of;
+use crate::vote::{PeerState, Vote};
+use crate::waiting::Obstacle;
+use oxkeeper_proto::Zxid;
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(crate) struct Restored {
+    last: Zxid,
+    /// The voters whose latest vote conflicts, and their candidates. A voter that stops keeps its
+    /// entry, since it keeps its data.
+    conflicts: BTreeMap<Sid, Sid>,
+}
+
+impl Restored {
+    /// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
+    pub const EPOCH: i64 = 0;
+
+    pub fn new(last: Zxid) -> Self {
+        Self { last, conflicts: BTreeMap::new() }
+    }
+
+    /// Returns whether a vote is for an unrestored server whose history ends before this one's.
+    pub(super) fn conflicts_with(&self, vote: &Vote) -> bool {
+        // A server that leads or follows repeats the zxid of its election, which is outdated.
+        let zxid = if vote.state == PeerState::Looking { vote.zxid } else { i64::MAX };
+        vote.peer_epoch > Self::EPOCH
+            && vote.zxid != -1
+            && (vote.peer_epoch, zxid) < (epoch_of(self.last), self.last.0)
+    }
+
+    pub(super) fn hear(&mut self, from: Sid, vote: &Vote) {
+        if self.conflicts_with(vote) {
+            self.conflicts.insert(from, vote.leader);
+        } else {
+            self.conflicts.remove(&from);
+        }
+    }
+
+    /// Returns whether a vote may win. Restored servers elect none of themselves beside an
+    /// unrestored one.
+    pub(super) fn allows(&self, vote: &Vote) -> bool {
+        vote.peer_epoch > Self::EPOCH || self.conflicts.is_empty()
+    }
+
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        let unrestored = *self.conflicts.values().next()?;
+        Some(Obstacle::Restored { last: self.last, unrestored })
+    }
+}
