@@ -4,6 +4,7 @@
 //! before the next input. The peer does no I/O and reads no clock. When it needs a write to be
 //! durable, it waits for an input that confirms this.
 
+mod bootstrap;
 mod convergence;
 mod leadership_transfer;
 mod lease;
@@ -12,7 +13,7 @@ mod status;
 mod waiting;
 
 use crate::config::{Config, Member};
-use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
+use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, Restored};
 use crate::following::{Following, Upstream};
 use crate::history::{End, History};
 use crate::leading::Leading;
@@ -23,7 +24,7 @@ use crate::observer_master::ObserverMaster;
 use crate::output::{DiskStep, Output, PeerStep, RoleChange};
 use crate::packet::{self, AuthId, Packet, PacketKind, RequestData};
 use crate::quorum::Sid;
-use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared};
+use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of};
 use crate::vote::PeerState;
 use bytes::Bytes;
 use lease::failure_detection::Suspicions;
@@ -32,6 +33,7 @@ use log::{info, warn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
+pub(crate) use bootstrap::Bootstrap;
 pub use lease::isolation::WITHOUT_PROSPECT_MS;
 pub use reload::{ServingState, Tail};
 
@@ -123,6 +125,7 @@ impl Peer {
         });
         history.remember(durable.held);
         let mut shared = Shared::new(options, config, history, durable);
+        shared.bootstrap = Bootstrap::begin(now_ms, &shared.options);
         if let Some(last_seen) = last_seen {
             shared.note_proposed(*last_seen);
             shared.outputs.clear();
@@ -130,6 +133,11 @@ impl Peer {
         let mut election = Election::new(me, shared.is_observer(), times, &shared.config);
         election.auto_reconfig = shared.options.listed_voters.is_some();
         election.set_config(&shared.config, Some(shared.last_seen()));
+        if shared.is_restored() {
+            // A `currentEpoch` that the restore has kept belongs to the replaced history.
+            shared.current = epoch_of(shared.history.last_logged());
+            election.restored = Some(Restored::new(shared.history.last_logged()));
+        }
         let mut peer = Self {
             shared,
             election: Some(election),
@@ -191,6 +199,7 @@ impl Peer {
         }
         if is_tick {
             self.watch_leader(now_ms);
+            self.watch_bootstrap(now_ms);
         }
         self.settle_role(now_ms);
         if is_tick {
@@ -298,6 +307,7 @@ impl Peer {
         }
         self.poll_election(now_ms);
         self.recheck_promise(now_ms);
+        self.report_restore();
     }
 
     /// Checks again whether the promise of a new server counts, after the election has heard more
@@ -359,7 +369,11 @@ impl Peer {
         match &self.state {
             State::Ending { .. } => None,
             State::Pausing { until_ms } => Some(*until_ms),
-            State::Looking => self.election.as_ref().and_then(Election::next_timer_ms),
+            State::Looking => {
+                let election_ms = self.election.as_ref()?.next_timer_ms()?;
+                let bootstrap = self.shared.bootstrap.as_ref();
+                Some(bootstrap.map_or(election_ms, |it| it.until_ms.min(election_ms)))
+            }
             State::Leading(leading) => {
                 Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX)
             }
@@ -505,9 +519,10 @@ impl Peer {
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
         let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
+        election.restored.take_if(|_| !self.shared.is_restored());
         let candidate = Candidate {
             zxid: self.shared.history.last_logged().0,
-            epoch: self.shared.current,
+            epoch: if election.restored.is_some() { Restored::EPOCH } else { self.shared.current },
             has_gap,
         };
         election.founding = self.shared.founding();

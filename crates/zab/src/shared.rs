@@ -4,18 +4,17 @@ use crate::config::{Config, MemberRole};
 use crate::history::{End, History};
 use crate::lease::state::Leases;
 use crate::lease::timeout::PauseTracker;
-use crate::lineage::compare_histories;
+use crate::lineage::{compare_histories, identifying_begin};
 use crate::membership::Founding;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
 use crate::packet::{HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind};
-use crate::peer::{Durable, LinkId, PeerCounts, PeerOptions};
+use crate::peer::{Bootstrap, Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::waiting::{Applicant, Obstacle};
 use bytes::Bytes;
 use log::{info, warn};
 use oxkeeper_proto::clickhouse::Features;
-use oxkeeper_proto::lineage::EpochBegin;
 use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
 use oxkeeper_proto::{Begins, Milestone, OpCode, Standing, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
@@ -75,6 +74,7 @@ pub(crate) struct Shared {
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing.
     pub is_allowed_by_operator: bool,
+    pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
     pub heard: VoterSummary,
     /// The role ends because the leader lacks what is committed here: the election must not choose
@@ -141,6 +141,7 @@ impl Shared {
             announced: Some(0),
             standing: durable.standing,
             is_allowed_by_operator: durable.is_counted,
+            bootstrap: None,
             heard: VoterSummary::default(),
             refuses_leader: false,
             pause_ms: 0,
@@ -335,7 +336,9 @@ impl Shared {
     pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.seen.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
-            && self.founding().is_none_or(|rule| rule.allows(&in_favour))
+            && self
+                .founding()
+                .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
     }
 
     /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
@@ -358,6 +361,7 @@ impl Shared {
         Some(Founding {
             listed: listed.clone(),
             stopped: listed.iter().copied().filter(is_stopped).collect(),
+            is_waiting: self.bootstrap.is_some(),
         })
     }
 
@@ -489,14 +493,15 @@ impl Shared {
         self.standing == Standing::Whole && self.current > 0
     }
 
+    /// Whether this server was restored, and has not been part of an ensemble since.
+    pub fn is_restored(&self) -> bool {
+        self.standing == Standing::New && self.history.begins().is_only_restore()
+    }
+
     /// Returns what this server tells a leader about its history.
     pub fn past(&self) -> HistorySummary {
         let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
-        let begin =
-            match self.history.begins().of_epoch(last_committed.unwrap_or(last).zxid.epoch()) {
-                EpochBegin::At(begin) => Some(begin),
-                _ => None,
-            };
+        let begin = identifying_begin(self.history.begins(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
             current: self.current,

@@ -1413,6 +1413,87 @@ fn a_new_leader_counts_itself_by_the_same_rule() {
     }
 }
 
+/// Returns a new server with `oxkeeper.autoReconfig`.
+fn founder(me: i64, durable: Durable, bootstrap_timeout_ms: Option<u64>) -> Server {
+    let listed_voters = Some(three().voters().collect());
+    let options = PeerOptions { listed_voters, bootstrap_timeout_ms, ..PeerOptions::new(Sid(me)) };
+    Server::member_with(&three(), Durable { standing: Standing::New, ..durable }, options)
+}
+
+#[test]
+fn only_empty_servers_wait_for_all_voters() {
+    for (case, voters, last, is_counted, timeout_ms, role) in [
+        ("one is absent", &[2][..], Zxid::ZERO, false, None, Role::Looking),
+        ("all take part", &[2, 3], Zxid::ZERO, false, None, Role::Following),
+        ("the candidate has data", &[2], z(0, 7), false, None, Role::Following),
+        ("override", &[2], Zxid::ZERO, true, None, Role::Following),
+        ("no wait", &[2], Zxid::ZERO, false, Some(0), Role::Following),
+    ] {
+        let mut server = founder(1, Durable { is_counted, ..Durable::default() }, timeout_ms);
+        for voter in voters {
+            server.notification(*voter, PeerState::Looking, 2, last, 0);
+        }
+        server.sleep();
+        assert_eq!(server.peer.role(), role, "{case}");
+    }
+}
+
+#[test]
+fn an_empty_leader_waits_for_its_own_bootstrap_timeout() {
+    let mut server = founder(2, Durable::default(), Some(3 * TICK_MS));
+    let deadline_ms = server.now_ms + 3 * TICK_MS;
+    server.notification(1, PeerState::Following, 2, Zxid::ZERO, 0);
+    server.give(Input::LinkUp { link: LinkId(1) });
+    let info = LearnerInfo {
+        sid: Some(1),
+        protocol_version: PROTOCOL_VERSION,
+        ..LearnerInfo::decode(None)
+    };
+    let mut lines =
+        server.from(1, Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
+    while server.now_ms < deadline_ms {
+        assert_eq!(lines, NOTHING);
+        lines = server.sleep();
+    }
+    assert_eq!(lines[0], "accept 1");
+}
+
+fn restored(last: Zxid) -> Durable {
+    let (epoch, begins) = (last.epoch().into(), oxkeeper_proto::Begins::of_restore(last));
+    Durable { standing: Standing::New, begins, ..durable(last, epoch, epoch) }
+}
+
+#[test]
+fn restored_servers_wait_until_the_last_member_is_restored() {
+    let bumped = z(1002, 0);
+    let mut server = Server::member(3, &three(), restored(bumped), 500);
+    server.notification(1, PeerState::Looking, 1, z(2, 9), 2);
+    server.notification(2, PeerState::Looking, 3, bumped, 0);
+    server.give(Input::ElectionLink { peer: Sid(1), is_up: false });
+    assert_eq!(server.sleep(), NOTHING);
+    let obstacle = |server: &Server| server.peer.waiting(server.now_ms).unwrap().obstacle;
+    assert!(obstacle(&server).unwrap().what().contains("server 1 was not"));
+    assert_eq!(server.notification(1, PeerState::Looking, 3, bumped, 0), ["listen true"]);
+    assert_eq!(obstacle(&server), None);
+}
+
+#[test]
+fn a_restored_tree_is_not_continued_under_an_unrestored_leader() {
+    let mut server = learner(restored(z(2, 3)));
+    server.promises(9);
+    server.sleep();
+    assert_eq!(server.hears_plain(PacketKind::DIFF, z(9, 9)), ["close", "dial 3"]);
+    server.link_up();
+    assert_eq!(server.hears(leader_info(9)), ["ACKEPOCH 0:0 -1"]);
+}
+
+#[test]
+fn an_empty_server_does_not_elect_a_member_that_is_behind_a_restored_one() {
+    let mut server = newcomer((z(2, 3), 2));
+    server.promises(5);
+    assert_eq!(server.notification(2, PeerState::Looking, 2, z(2, 4), 0), LEFT);
+}
+
 #[test]
 fn a_learner_keeps_what_is_committed() {
     let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
