@@ -1,9 +1,11 @@
 //! Reads and writes snapshot files. [`crate::format::snapshot`] describes their bytes.
 
+mod encoder;
 mod reader;
 mod writer;
 
 pub use crate::format::snapshot::*;
+pub use encoder::SnapshotEncoder;
 pub use reader::{SnapshotReader, read_back, verify};
 pub use writer::SnapshotWriter;
 

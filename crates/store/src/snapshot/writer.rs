@@ -1,18 +1,14 @@
 //! Writes snapshot files, which get their name only when they are durable.
 
-use super::{
-    FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, SnapshotFile, TERMINATOR, corrupt, read_back,
-};
+use super::{SnapshotEncoder, SnapshotEnd, SnapshotFile, corrupt, read_back};
 use crate::disk::write_back::{Pace, WriteBack};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::names::{self, Compression};
 use oxkeeper_proto::zxid::Zxid;
-use simd_adler32::Adler32;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
-const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 
 /// Writes a snapshot. The file gets its name when it is whole, durable and verified, and is removed
 /// if this is dropped before. The body is written by [`io::Write`].
@@ -22,17 +18,8 @@ pub struct SnapshotWriter {
     zxid: Zxid,
     name: String,
     temporary: PathBuf,
-    packer: Option<Compressor>,
-    sum: Adler32,
-    /// The uncompressed bytes.
-    written: u64,
+    encoder: Option<SnapshotEncoder<FileWriter>>,
     named: bool,
-}
-
-enum Compressor {
-    None(FileWriter),
-    Gz(Box<flate2::write::GzEncoder<FileWriter>>),
-    Snappy(SnappyWriter),
 }
 
 impl SnapshotWriter {
@@ -68,45 +55,22 @@ impl SnapshotWriter {
             pace: Pace::FullSpeed,
             buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
         };
-        let packer = match compression {
-            Compression::None => Compressor::None(file),
-            Compression::Gz => Compressor::Gz(Box::new(flate2::write::GzEncoder::new(
-                file,
-                flate2::Compression::default(),
-            ))),
-            Compression::Snappy => Compressor::Snappy(SnappyWriter::new(file)),
-        };
         let mut writer = Self {
             disk: disk.clone(),
             directory: directory.to_owned(),
             zxid,
             name,
             temporary,
-            packer: Some(packer),
-            sum: Adler32::new(),
-            written: 0,
+            encoder: None,
             named: false,
         };
-        if let Some(Compressor::Snappy(snappy)) = &mut writer.packer {
-            snappy.file.write_all(&SNAPPY_HEADER)?;
-        }
-        writer.write_all(&FILE_HEADER)?;
+        writer.encoder = Some(SnapshotEncoder::new(file, compression)?);
         Ok(writer)
     }
 
     /// Sets the pace of the following writes. A new writer runs at full speed.
     pub fn set_pace(&mut self, pace: Pace) {
-        match self.packer.as_mut().expect("taken only by finish") {
-            Compressor::None(file) => file.pace = pace,
-            Compressor::Gz(gz) => gz.get_mut().pace = pace,
-            Compressor::Snappy(snappy) => snappy.file.pace = pace,
-        }
-    }
-
-    fn seal(&mut self) -> io::Result<()> {
-        let sum = u64::from(self.sum.finish());
-        self.write_all(&sum.to_be_bytes())?;
-        self.write_all(&TERMINATOR)
+        self.encoder.as_mut().expect("taken only by finish").get_mut().pace = pace;
     }
 
     /// Ends the body, whose terminator was written, writes the sections asked for, and makes the
@@ -143,23 +107,7 @@ impl SnapshotWriter {
 
     /// Writes the end of the file, makes its content durable, and returns its length.
     fn sync(&mut self, end: SnapshotEnd) -> io::Result<u64> {
-        self.seal()?;
-        if let Some(digest) = end.digest {
-            debug_assert!(digest.version >= 2, "older versions wrote text");
-            self.write_all(&digest.zxid.0.to_be_bytes())?;
-            self.write_all(&digest.version.to_be_bytes())?;
-            self.write_all(&digest.digest.to_be_bytes())?;
-            self.seal()?;
-        }
-        if let Some(zxid) = end.last_zxid {
-            self.write_all(&zxid.0.to_be_bytes())?;
-            self.seal()?;
-        }
-        let mut file = match self.packer.take().expect("taken only here") {
-            Compressor::None(file) => file,
-            Compressor::Gz(gz) => gz.finish()?,
-            Compressor::Snappy(snappy) => snappy.finish()?,
-        };
+        let mut file = self.encoder.take().expect("taken only here").finish(end)?;
 
         // The bytes come before the name. A start takes a snapshot's name as proof that the
         // history reached its zxid, so a power cut must not leave that name on a partial file.
@@ -180,14 +128,7 @@ impl SnapshotWriter {
 
 impl Write for SnapshotWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.packer.as_mut().expect("taken only by finish") {
-            Compressor::None(file) => file.write_all(bytes)?,
-            Compressor::Gz(gz) => gz.write_all(bytes)?,
-            Compressor::Snappy(snappy) => snappy.write_all(bytes)?,
-        }
-        self.sum.write(bytes);
-        self.written += bytes.len() as u64;
-        Ok(bytes.len())
+        self.encoder.as_mut().expect("taken only by finish").write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -211,7 +152,7 @@ impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if !self.named {
             // A dropped GzEncoder writes its trailer, which does no harm to a file that is removed.
-            self.packer = None;
+            self.encoder = None;
             if let Err(error) = self.disk.remove(&self.temporary) {
                 log::warn!(
                     "Cannot remove the incomplete snapshot {}: {error}",
@@ -259,49 +200,5 @@ impl Write for FileWriter {
         self.buffer = buffer;
         self.buffer.clear();
         done
-    }
-}
-
-struct SnappyWriter {
-    file: FileWriter,
-    block: Vec<u8>,
-    packed: Vec<u8>,
-}
-
-impl SnappyWriter {
-    fn new(file: FileWriter) -> Self {
-        Self {
-            file,
-            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
-            packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
-        }
-    }
-
-    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
-            self.block.extend_from_slice(&bytes[..n]);
-            bytes = &bytes[n..];
-            if self.block.len() == SNAPPY_BLOCK_BYTES {
-                self.pack()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn pack(&mut self) -> io::Result<()> {
-        let n = snap::raw::Encoder::new()
-            .compress(&self.block, &mut self.packed)
-            .map_err(io::Error::other)?;
-        self.block.clear();
-        self.file.write_all(&(n as u32).to_be_bytes())?;
-        self.file.write_all(&self.packed[..n])
-    }
-
-    fn finish(mut self) -> io::Result<FileWriter> {
-        if !self.block.is_empty() {
-            self.pack()?;
-        }
-        Ok(self.file)
     }
 }

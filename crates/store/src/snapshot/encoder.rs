@@ -1,0 +1,136 @@
+//! Frames and compresses the body of a snapshot, for a file or a download.
+
+use super::{FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, TERMINATOR};
+use crate::names::Compression;
+use flate2::write::GzEncoder;
+use simd_adler32::Adler32;
+use std::io::{self, Write};
+
+const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
+
+/// Produces the bytes of a snapshot file. The body is written by [`io::Write`].
+pub struct SnapshotEncoder<W: Write> {
+    compressor: Compressor<W>,
+    sum: Adler32,
+}
+
+enum Compressor<W: Write> {
+    None(W),
+    Gz(Box<GzEncoder<W>>),
+    Snappy(SnappyWriter<W>),
+}
+
+impl<W: Write> SnapshotEncoder<W> {
+    /// Writes the header.
+    pub fn new(mut out: W, compression: Compression) -> io::Result<Self> {
+        let compressor = match compression {
+            Compression::None => Compressor::None(out),
+            Compression::Gz => {
+                Compressor::Gz(Box::new(GzEncoder::new(out, flate2::Compression::default())))
+            }
+            Compression::Snappy => {
+                out.write_all(&SNAPPY_HEADER)?;
+                Compressor::Snappy(SnappyWriter::new(out))
+            }
+        };
+        let mut encoder = Self { compressor, sum: Adler32::new() };
+        encoder.write_all(&FILE_HEADER)?;
+        Ok(encoder)
+    }
+
+    /// Returns the output. The compressor may hold further bytes.
+    pub fn get_mut(&mut self) -> &mut W {
+        match &mut self.compressor {
+            Compressor::None(out) => out,
+            Compressor::Gz(gz) => gz.get_mut(),
+            Compressor::Snappy(snappy) => &mut snappy.out,
+        }
+    }
+
+    /// Ends the body, whose terminator was written, and writes the sections after it.
+    pub fn finish(mut self, end: SnapshotEnd) -> io::Result<W> {
+        self.seal()?;
+        if let Some(digest) = end.digest {
+            debug_assert!(digest.version >= 2, "older versions wrote text");
+            self.write_all(&digest.zxid.0.to_be_bytes())?;
+            self.write_all(&digest.version.to_be_bytes())?;
+            self.write_all(&digest.digest.to_be_bytes())?;
+            self.seal()?;
+        }
+        if let Some(zxid) = end.last_zxid {
+            self.write_all(&zxid.0.to_be_bytes())?;
+            self.seal()?;
+        }
+        match self.compressor {
+            Compressor::None(out) => Ok(out),
+            Compressor::Gz(gz) => gz.finish(),
+            Compressor::Snappy(snappy) => snappy.finish(),
+        }
+    }
+
+    fn seal(&mut self) -> io::Result<()> {
+        let sum = u64::from(self.sum.finish());
+        self.write_all(&sum.to_be_bytes())?;
+        self.write_all(&TERMINATOR)
+    }
+}
+
+impl<W: Write> Write for SnapshotEncoder<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &mut self.compressor {
+            Compressor::None(out) => out.write_all(bytes)?,
+            Compressor::Gz(gz) => gz.write_all(bytes)?,
+            Compressor::Snappy(snappy) => snappy.write_all(bytes)?,
+        }
+        self.sum.write(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct SnappyWriter<W> {
+    out: W,
+    block: Vec<u8>,
+    packed: Vec<u8>,
+}
+
+impl<W: Write> SnappyWriter<W> {
+    fn new(out: W) -> Self {
+        Self {
+            out,
+            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
+            packed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
+        }
+    }
+
+    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
+            self.block.extend_from_slice(&bytes[..n]);
+            bytes = &bytes[n..];
+            if self.block.len() == SNAPPY_BLOCK_BYTES {
+                self.pack()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn pack(&mut self) -> io::Result<()> {
+        let n = snap::raw::Encoder::new()
+            .compress(&self.block, &mut self.packed)
+            .map_err(io::Error::other)?;
+        self.block.clear();
+        self.out.write_all(&(n as u32).to_be_bytes())?;
+        self.out.write_all(&self.packed[..n])
+    }
+
+    fn finish(mut self) -> io::Result<W> {
+        if !self.block.is_empty() {
+            self.pack()?;
+        }
+        Ok(self.out)
+    }
+}
