@@ -324,7 +324,7 @@ fn send_snapshot(
             })
             .ok()
     });
-    let log = if let Some(SnapshotStream { zxid, chunks }) = stream {
+    let log = if let Some(SnapshotStream { zxid, chunks, .. }) = stream {
         announce_snapshot(zxid, job, out)?;
         for chunk in chunks {
             (out.send)(&chunk?).map_err(SyncError::Link)?;

@@ -1,4 +1,4 @@
-//! Serialises the running tree for a learner, as fast as that learner takes it.
+//! Serialises the running tree for a learner or a download, as fast as the receiver takes it.
 //!
 //! The stream reads a view, for which the tree saves the old state of each znode that changes. If
 //! that takes too much memory, the rest of the view is spilled to a file and sent from there.
@@ -33,6 +33,8 @@ pub type WaitForRoom = Box<dyn Fn() -> bool>;
 pub struct SnapshotStream {
     /// The last transaction that it contains.
     pub zxid: Zxid,
+    /// The digest of its state.
+    pub digest: u64,
     /// The body. Nothing is to be read after an error.
     pub chunks: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
 }
@@ -48,9 +50,11 @@ impl SnapshotStream {
     ) -> Self {
         let view = tree.with_tree_mut(Tree::begin_view);
         let zxid = view.zxid();
+        let digest = view.digest();
         let source = Source { tree, view: Some(view) };
         Self {
             zxid,
+            digest,
             chunks: Box::new(Chunks { source, store, max_saved_bytes, wait_for_room, spill: None }),
         }
     }
@@ -60,7 +64,11 @@ impl SnapshotStream {
         let (mut view, mut body) = (tree.begin_view(), Vec::new());
         while !view.next_chunk(tree, &mut body, CHUNK_BYTES) {}
         tree.end_view(view);
-        Self { zxid: tree.last_zxid(), chunks: Box::new(std::iter::once(Ok(body))) }
+        Self {
+            zxid: tree.last_zxid(),
+            digest: tree.digest(),
+            chunks: Box::new(std::iter::once(Ok(body))),
+        }
     }
 }
 
@@ -162,7 +170,7 @@ impl<T: SharedTree> Chunks<T> {
 
     fn spill_if_needed(&mut self) -> io::Result<()> {
         if self.spill.is_none() && self.source.saved_bytes() > Some(self.max_saved_bytes) {
-            log::info!("Spilling the snapshot for a slow learner to a temporary file");
+            log::info!("Spilling the snapshot for a slow receiver to a temporary file");
             let file = unpoisoned(self.store.lock()).spill_file()?;
             self.spill = Some(Spill::new(file));
         }
