@@ -90,7 +90,7 @@ queries! {
     /// For [`Route::Session`].
     SessionQuery { id }
     /// For the command `snapshot`.
-    SnapshotQuery { streaming }
+    SnapshotQuery { streaming, persist }
     /// For [`Route::Disconnect`] and [`Route::EndSession`].
     StopQuery { session, address, now }
     /// For the command `set_trace_mask`.

@@ -8,6 +8,7 @@
 mod answers;
 mod beans;
 mod console;
+mod download;
 mod guard;
 mod shedding;
 
@@ -91,6 +92,7 @@ pub struct Attached {
     searches: Throttle,
     barriers: console::Barriers,
     tasks: Tasks,
+    downloads: download::Downloads,
     snapshots: SnapshotRequests,
     restore: Arc<RestoreRequest>,
 }
@@ -236,7 +238,7 @@ impl AdminServer {
         json(200, attached.print(command))
     }
 
-    fn snapshot(&self, attached: &Attached, request: &Request) -> Response {
+    fn snapshot(&self, attached: &Arc<Attached>, request: &Request) -> Response {
         let name = AdminCommand::Snapshot.name();
         let refuse = |status, why: &str| {
             warn!("{why}");
@@ -256,31 +258,18 @@ impl AdminServer {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return refuse(429, "Snapshot request was rate limited");
         }
-        let streaming = request
-            .parameters::<SnapshotQuery>()
-            .streaming
-            .is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        let taken = attached.snapshots.take(&attached.dispatcher).and_then(|(zxid, path)| {
-            let file = File::open(path)?;
-            let length = file.metadata()?.len();
-            Ok((zxid, file, length))
-        });
-        match taken {
-            Ok((zxid, file, length)) => {
-                let response = if streaming {
-                    let content = http::Content::File(file, length);
-                    Response {
-                        status: 200,
-                        fields: vec![("Content-Type", "application/octet-stream".to_owned())],
-                        content,
-                    }
-                } else {
-                    json(200, responses::success(name, ()))
-                };
-                response
-                    .with("last_zxid", zxid.to_string())
-                    .with("snapshot_size", length.to_string())
+        let SnapshotQuery { streaming, persist } = request.parameters();
+        let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let taken = match (persists, streams) {
+            (true, _) => write_snapshot(attached, streams),
+            (false, true) => download::begin(attached, request.peer),
+            (false, false) => {
+                return json(400, responses::failure(name, "persist=false needs streaming=true"));
             }
+        };
+        match taken {
+            Ok(response) => response,
             Err(failure) => {
                 services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
                 refuse(
@@ -452,6 +441,19 @@ fn list(commands: &str) -> Response {
     let page: String = AdminCommand::ALL.iter().map(line).collect();
     // The guard knows these links by their `Referer`.
     Response::text(200, "text/html;charset=utf-8", page).with("Referrer-Policy", "same-origin")
+}
+
+/// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.
+fn write_snapshot(attached: &Attached, streams: bool) -> io::Result<Response> {
+    let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let response = if streams {
+        download::response(http::Content::File(file, length))
+    } else {
+        json(200, responses::success(AdminCommand::Snapshot.name(), ()))
+    };
+    Ok(response.with("last_zxid", zxid.to_string()).with("snapshot_size", length.to_string()))
 }
 
 /// Returns the server's health, which is "starting" until it is attached.
@@ -691,6 +693,7 @@ impl Attached {
             searches: Throttle::by_elapsed_time(),
             barriers: Default::default(),
             tasks,
+            downloads: Default::default(),
             snapshots,
             restore,
         }

@@ -88,6 +88,17 @@ pub enum Content {
     Bytes(Vec<u8>),
     /// The first bytes of a file.
     File(File, u64),
+    /// Bytes of unknown length.
+    Stream(Box<dyn Stream>),
+}
+
+/// A body that is produced while it is sent.
+pub trait Stream: std::fmt::Debug {
+    /// Returns the next bytes, or `None` at the end.
+    ///
+    /// # Errors
+    /// The body cannot be completed. The connection is then closed without the last chunk.
+    fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>>;
 }
 
 /// A response. `Date`, `Content-Length` and the security headers are added when it is sent.

@@ -108,6 +108,8 @@ struct Head {
     request: Request,
     framing: Framing,
     keep_alive: bool,
+    /// HTTP/1.0, which nginx sends by default, has no chunked encoding.
+    accepts_chunks: bool,
     expects_continue: bool,
 }
 
@@ -148,7 +150,7 @@ pub(super) fn serve_requests(
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
             Err(HeadError::Refused(status)) => {
-                answer(wire, Response::failure(status, "Invalid request."), false, false)?;
+                answer(wire, Response::failure(status, "Invalid request."), false, false, false)?;
                 return hang_up(wire);
             }
         };
@@ -166,9 +168,15 @@ pub(super) fn serve_requests(
         let response = handler.handle(&head.request, &mut body);
         body.urgency = None;
         place.pause();
+        let ends_by_closing =
+            matches!(response.content, Content::Stream(_)) && !head.accepts_chunks;
         // The answer does not wait for a body that the handler has not needed.
-        let keep_alive = head.keep_alive && left > 0 && body.may_be_drained() && !pause::is_on();
-        answer(body.wire, response, is_head, keep_alive)?;
+        let keep_alive = head.keep_alive
+            && !ends_by_closing
+            && left > 0
+            && body.may_be_drained()
+            && !pause::is_on();
+        answer(body.wire, response, is_head, keep_alive, head.accepts_chunks)?;
         busy = None;
         if !keep_alive || !body.drain() {
             return hang_up(wire);
@@ -292,7 +300,10 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
     let (path, query) = split_target(target).ok_or(400u16)?;
     let request =
         Request { method: method.to_owned(), path, query, fields, peer, certificate: None };
-    Ok(Some((Head { request, framing, keep_alive, expects_continue }, length)))
+    Ok(Some((
+        Head { request, framing, keep_alive, accepts_chunks: version == 1, expects_continue },
+        length,
+    )))
 }
 
 type Query = Vec<(String, String)>;
@@ -519,11 +530,13 @@ pub(super) fn answer(
     response: Response,
     is_head: bool,
     keep_alive: bool,
+    accepts_chunks: bool,
 ) -> io::Result<()> {
     let Response { status, fields, content } = response;
     let length = match &content {
         Content::Bytes(bytes) => bytes.len() as u64,
         Content::File(_, length) => *length,
+        Content::Stream(_) => 0,
     };
     wire.place.begin_answer(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
     let mut head = format!(
@@ -543,7 +556,11 @@ pub(super) fn answer(
         // As Jetty: browsers come back over TLS only.
         head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
     }
-    head.push_str(&format!("Content-Length: {length}\r\n"));
+    match content {
+        Content::Stream(_) if accepts_chunks => head.push_str("Transfer-Encoding: chunked\r\n"),
+        Content::Stream(_) => {}
+        _ => head.push_str(&format!("Content-Length: {length}\r\n")),
+    }
     if !keep_alive {
         head.push_str("Connection: close\r\n");
     }
@@ -573,7 +590,32 @@ pub(super) fn answer(
             }
             Ok(())
         }
+        Content::Stream(mut stream) => {
+            wire.send(&head, deadline)?;
+            send_stream(wire, &mut *stream, accepts_chunks, deadline)
+        }
     }
+}
+
+fn send_stream(
+    wire: &mut Wire<'_>,
+    stream: &mut dyn Stream,
+    is_chunked: bool,
+    mut deadline: Instant,
+) -> io::Result<()> {
+    loop {
+        let asked = Instant::now();
+        let Some(mut piece) = stream.next_piece()? else { break };
+        // Only the time spent waiting for the client counts against its minimum rate.
+        deadline += asked.elapsed()
+            + Duration::from_micros(piece.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
+        // An empty chunk would end the body.
+        if is_chunked && !piece.is_empty() {
+            piece = [format!("{:x}\r\n", piece.len()).as_bytes(), &piece, b"\r\n"].concat();
+        }
+        wire.send(&piece, deadline)?;
+    }
+    if is_chunked { wire.send(b"0\r\n\r\n", deadline) } else { Ok(()) }
 }
 
 pub(super) fn reason(status: u16) -> &'static str {

@@ -1,0 +1,178 @@
+//! Answers `snapshot?persist=false`: sends a snapshot that `dataDir` does not keep, and that so
+//! neither uses space there nor counts towards `autopurge.snapRetainCount`.
+//!
+//! The connection's thread may block on its socket, so another thread reads the tree. That one
+//! bounds the memory of the view while the client is stalled, and lets a stopping server go.
+
+use super::Attached;
+use log::{info, warn};
+use oxkeeper_ledger::SnapshotStream;
+use oxkeeper_monitor::admin::http::{Content, Response, Stream};
+use oxkeeper_monitor::metrics::Counter;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::snapshot::SnapshotEncoder;
+use std::cell::Cell;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Further requests wait for up to [`QUEUE_TIMEOUT`].
+const MAX_DOWNLOADS: usize = 4;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Once the tree holds this much of old znodes for a download, the rest goes to an unlinked file.
+const MAX_SAVED_BYTES: usize = 16 << 20;
+/// The pieces that may wait for the socket, which bounds both channels.
+const PIECES_AHEAD: usize = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Counts the running downloads.
+#[derive(Default)]
+pub struct Downloads(AtomicUsize);
+
+/// Returns a response whose body is a snapshot.
+pub fn response(content: Content) -> Response {
+    Response { content, ..Response::text(200, "application/octet-stream", "") }
+}
+
+/// Begins a download of the current state.
+///
+/// # Errors
+/// The server is not serving, or other downloads take too long.
+pub fn begin(attached: &Arc<Attached>, peer: SocketAddr) -> io::Result<Response> {
+    let permit = Permit::wait_for(attached)?;
+    let (begun, zxid) = channel();
+    let (sender, pieces) = channel();
+    let (taken, receipts) = channel();
+    thread::Builder::new().name("SnapshotDownload".to_owned()).spawn(move || {
+        let producer =
+            Rc::new(Producer { permit, sender, receipts, room: Cell::new(PIECES_AHEAD) });
+        producer.run(&begun, peer);
+    })?;
+    let zxid = zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))?;
+    let body = Content::Stream(Box::new(Body { pieces, taken }));
+    Ok(response(body).with("last_zxid", zxid.to_string()))
+}
+
+/// One of [`MAX_DOWNLOADS`]. A shutdown waits until [`Attached`] is dropped, so a download never
+/// keeps the data directory locked across a restore.
+struct Permit(Arc<Attached>);
+
+impl Permit {
+    fn wait_for(attached: &Arc<Attached>) -> io::Result<Self> {
+        let begun = Instant::now();
+        let add = |count| (count < MAX_DOWNLOADS).then_some(count + 1);
+        while attached.downloads.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_err() {
+            if begun.elapsed() > QUEUE_TIMEOUT || attached.services.is_stopping() {
+                return Err(io::Error::other("too many downloads are running"));
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(Self(attached.clone()))
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.downloads.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// The connection's end of a download.
+#[derive(Debug)]
+struct Body {
+    pieces: Receiver<Option<Vec<u8>>>,
+    taken: Sender<()>,
+}
+
+impl Stream for Body {
+    fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let piece = self.pieces.recv().map_err(|_| io::Error::other("the snapshot has failed"))?;
+        // The producer exits before its last pieces are taken.
+        let _ = self.taken.send(());
+        Ok(piece)
+    }
+}
+
+/// The tree's end of a download.
+struct Producer {
+    permit: Permit,
+    sender: Sender<Option<Vec<u8>>>,
+    /// One for each piece that the connection has taken.
+    receipts: Receiver<()>,
+    /// The pieces that may be sent without a further receipt.
+    room: Cell<usize>,
+}
+
+impl Producer {
+    fn run(self: Rc<Self>, begun: &Sender<Zxid>, peer: SocketAddr) {
+        let Attached { dispatcher, services, .. } = &*self.permit.0;
+        let producer = self.clone();
+        // An error ends the wait, and is reported by the next `send`.
+        let wait = Box::new(move || producer.wait_for_room().unwrap_or(true));
+        let stream = SnapshotStream::begin(
+            dispatcher.clone(),
+            services.store.clone(),
+            MAX_SAVED_BYTES,
+            wait,
+        );
+        let zxid = stream.zxid;
+        // `only-committed-is-served`. The role can end at any time, so it is checked after the
+        // state is fixed.
+        if !services.status.get().is_serving() || begun.send(zxid).is_err() {
+            return;
+        }
+        match self.encode(stream) {
+            Ok(()) => info!("Streamed snapshot {zxid} to {peer}"),
+            Err(error) => {
+                warn!("Download of snapshot {zxid} by {peer} failed: {error}");
+                if error.kind() != io::ErrorKind::BrokenPipe {
+                    services
+                        .metrics
+                        .record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
+                }
+            }
+        }
+    }
+
+    fn encode(&self, stream: SnapshotStream) -> io::Result<()> {
+        let config = &self.permit.0.services.config;
+        let mut encoder = SnapshotEncoder::new(Vec::new(), config.compression())?;
+        for chunk in stream.chunks {
+            encoder.write_all(&chunk?)?;
+            self.send(Some(std::mem::take(encoder.get_mut())))?;
+        }
+        self.send(Some(encoder.finish(config.snapshot_end(stream.zxid, stream.digest))?))?;
+        self.send(None)
+    }
+
+    /// The wait is bounded by the timeouts of the connection.
+    fn send(&self, piece: Option<Vec<u8>>) -> io::Result<()> {
+        while !self.wait_for_room()? {}
+        self.room.set(self.room.get() - 1);
+        self.sender.send(piece).map_err(|_| disconnected())
+    }
+
+    /// Waits briefly, and returns whether a piece may be sent.
+    fn wait_for_room(&self) -> io::Result<bool> {
+        if self.permit.0.services.is_stopping() {
+            return Err(io::Error::other("the server is stopping"));
+        }
+        if self.room.get() == 0 {
+            match self.receipts.recv_timeout(POLL_INTERVAL) {
+                Ok(()) => self.room.set(1),
+                Err(RecvTimeoutError::Timeout) => return Ok(false),
+                Err(RecvTimeoutError::Disconnected) => return Err(disconnected()),
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn disconnected() -> io::Error {
+    io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected or timed out")
+}
