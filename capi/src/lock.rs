@@ -2,6 +2,7 @@
 //! the race detector of an application cannot see.
 
 use std::cell::UnsafeCell;
+use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
 /// Like [`std::sync::Mutex`]. The pthread mutex is boxed because it must not move.
@@ -28,13 +29,14 @@ impl<T> Mutex<T> {
     pub fn lock(&self) -> MutexGuard<'_, T> {
         // SAFETY: an initialised lock that does not move.
         unsafe { libc::pthread_mutex_lock(self.lock.get()) };
-        MutexGuard(self)
+        MutexGuard(self, PhantomData)
     }
 
     /// Takes the lock if it is free.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         // SAFETY: as above.
-        (unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0).then(|| MutexGuard(self))
+        (unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0)
+            .then(|| MutexGuard(self, PhantomData))
     }
 }
 
@@ -44,8 +46,9 @@ impl<T: Default> Default for Mutex<T> {
     }
 }
 
-/// Like [`std::sync::MutexGuard`].
-pub struct MutexGuard<'a, T>(&'a Mutex<T>);
+/// Like [`std::sync::MutexGuard`]. It is neither `Send` nor `Sync`: only the locking thread may
+/// unlock a pthread mutex, and `T` need not be `Sync`.
+pub struct MutexGuard<'a, T>(&'a Mutex<T>, PhantomData<*const ()>);
 
 impl<T> Deref for MutexGuard<'_, T> {
     type Target = T;
