@@ -2,9 +2,10 @@
 //! ZooKeeper 3.9. Servers are tried in order until one delivers a snapshot that passes
 //! verification.
 
-use crate::http::{self, Response, Url};
 use crate::security;
+use crate::url::Url;
 use clap::ArgMatches;
+use oxkeeper_cli::http::{self, Response};
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
 use oxkeeper_datadir::archive::{self, Archive, Entry};

@@ -27,7 +27,6 @@ mod dry_run;
 mod four_letter;
 mod harness;
 mod history;
-mod http;
 mod java;
 mod locate;
 mod manual;
@@ -36,6 +35,7 @@ mod output;
 mod preflight;
 mod security;
 mod status;
+mod url;
 mod wait_voters;
 mod when;
 

@@ -4,8 +4,9 @@
 //! It reads only the metrics port, so it needs no credentials. It does not fail for an ensemble
 //! that is down, because the upgrade that it would block may be the repair.
 
-use crate::http::{self, Url};
+use crate::url::Url;
 use clap::ArgMatches;
+use oxkeeper_cli::http;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Connection, Security};
 use std::net::{SocketAddr, ToSocketAddrs as _};

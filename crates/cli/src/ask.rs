@@ -1,6 +1,7 @@
 //! Queries a server without opening a session, through four-letter commands or its AdminServer.
 
 use crate::health::Health;
+use crate::http;
 use crate::srvr::Srvr;
 use oxkeeper_admin_api::commands::Configuration;
 use oxkeeper_driver::{Connection, Security};
@@ -109,16 +110,9 @@ impl AdminServer {
     /// # Errors
     /// The AdminServer does not answer.
     pub fn get(&self, path: &str) -> io::Result<String> {
-        // Version 1.0 has neither chunks nor further requests on the connection.
-        let answer = exchange(
-            &self.security,
-            &self.address,
-            &format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.address),
-        )?;
-        let (_, body) = answer
-            .split_once("\r\n\r\n")
-            .ok_or_else(|| io::Error::other(format!("{} is not an HTTP server", self.address)))?;
-        Ok(body.to_owned())
+        let (host, port) = host_and_port(&self.address)?;
+        let connection = Connection::open_host(&self.security, host, port, TIMEOUT)?;
+        http::get(connection, &self.address, path, None)?.text()
     }
 }
 

@@ -14,6 +14,7 @@ pub mod export;
 mod failure;
 mod first_round;
 pub mod health;
+pub mod http;
 mod invocation;
 pub mod manual;
 mod membership;

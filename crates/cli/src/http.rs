@@ -3,8 +3,6 @@
 //! It speaks HTTP/1.1, because proxies such as Envoy reject 1.0. The body is streamed, and a body
 //! that ends before its announced length is an error.
 
-use crate::four_letter;
-use oxkeeper_datadir::Failure;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 
@@ -12,48 +10,13 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_HEADERS: usize = 100;
 const MAX_TEXT_BYTES: u64 = 64 << 20;
 
-/// `[http[s]://]host[:port][/path]`
-#[derive(Debug, PartialEq, Eq)]
-pub struct Url {
-    pub is_https: bool,
-    pub host: String,
-    pub port: u16,
-    /// Has no trailing slash, so it may be empty.
-    pub path: String,
-}
-
-impl Url {
-    pub fn parse(text: &str, default_port: u16) -> Result<Self, Failure> {
-        // The message must not repeat a password.
-        if text.contains('@') {
-            return Err(Failure::usage("Credentials in a URL are not supported; use --auth-file"));
-        }
-        let text = text.trim();
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let is_https = scheme.eq_ignore_ascii_case("https");
-        let is_plain = rest.chars().all(|c| c.is_ascii_graphic() && !"?#".contains(c));
-        if !(is_plain && (is_https || scheme.eq_ignore_ascii_case("http"))) {
-            return Err(Failure::usage(format!(
-                "Invalid URL {text}: expected [http[s]://]HOST[:PORT][/PATH]"
-            )));
-        }
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (host, port) = four_letter::address_or(authority, default_port)?;
-        Ok(Self { is_https, host, port, path: path.trim_end_matches('/').to_owned() })
-    }
-}
-
-/// Shows host and port.
-impl fmt::Display for Url {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&four_letter::joined(&self.host, self.port))
-    }
-}
-
-/// Sends a GET request, and reads the head of the response.
+/// Sends a GET request, and reads the head of the response. `server` is `host:port`.
+///
+/// # Errors
+/// The connection fails, or the response is not HTTP.
 pub fn get<S: Read + Write>(
     mut stream: S,
-    server: &Url,
+    server: &impl fmt::Display,
     path: &str,
     authorization: Option<&str>,
 ) -> io::Result<Response<BufReader<S>>> {
@@ -67,7 +30,9 @@ pub fn get<S: Read + Write>(
 
 /// A response. [`Read`] returns its body.
 pub struct Response<R> {
+    /// The status code.
     pub status: u16,
+    /// Whether the content type is JSON.
     pub is_json: bool,
     stream: R,
     /// Bytes left in the body or the current chunk; `None` if the body ends with the connection.
@@ -106,6 +71,10 @@ impl<R: BufRead> Response<R> {
         })
     }
 
+    /// Reads the body, up to 64 MiB.
+    ///
+    /// # Errors
+    /// It is truncated or not UTF-8.
     pub fn text(self) -> io::Result<String> {
         io::read_to_string(self.take(MAX_TEXT_BYTES))
     }
@@ -161,22 +130,6 @@ mod tests {
             let body = |length| Response::read_head(&whole.as_bytes()[..length])?.text();
             assert_eq!(body(whole.len()).unwrap(), "hello");
             (0..whole.len()).for_each(|length| assert!(body(length).is_err(), "{length}"));
-        }
-    }
-
-    #[test]
-    fn urls_are_parsed() {
-        for (text, expected) in [
-            ("zk1", Some("false zk1:8080 ")),
-            (" HTTPS://[::1]:9/admin/", Some("true [::1]:9 /admin")),
-            ("ftp://zk1", None),
-            ("user:password@zk1", None),
-            ("zk1/a b", None),
-            ("http://", None),
-        ] {
-            let url = Url::parse(text, 8080).ok();
-            let parts = url.map(|url| format!("{} {url} {}", url.is_https, url.path));
-            assert_eq!(parts.as_deref(), expected, "{text}");
         }
     }
 }
