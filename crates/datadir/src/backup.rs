@@ -365,6 +365,14 @@ impl Backup {
             target.write_all_at(&header, 0).map_err(written)?;
             target.sync_data().map_err(written)?;
             self.disk.sync_directory(&self.target).map_err(written)?;
+            if let Some(last) =
+                self.last_logged().filter(|last| *last < zxid && !follows(*last, zxid))
+            {
+                pass.notes.push(format!(
+                    "The backup has a gap between zxid {last} and {zxid}: the server no longer has \
+                     these transactions. Back up more often, or raise autopurge.snapRetainCount"
+                ));
+            }
             tail.at = header.len() as u64;
             self.logs.insert(
                 zxid,

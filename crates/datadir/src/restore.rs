@@ -3,6 +3,7 @@
 //! snapshot, on which Oxkeeper or ZooKeeper can start.
 
 mod snapshot_file;
+mod time;
 
 pub use snapshot_file::SnapshotFile;
 
@@ -24,6 +25,7 @@ use std::io::Write as _;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+use time::Timeline;
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,26 +139,12 @@ pub fn build_with_progress(
         Point::End => None,
         Point::Zxid(zxid) => Some(zxid),
         Point::Time(time_ms) => {
-            let found = find_time(&disk, from, (&snapshots, &logs), time_ms, calendar)?;
-            if found.is_before_log && !earlier.is_empty() {
-                let reason = format!(
-                    "{} is before the first transaction in this backup",
-                    calendar.date(time_ms)
-                );
-                return Err(Failure::unexpected(with_notes(
-                    &reason,
-                    &earlier.iter().map(|earlier| earlier.advice(calendar)).collect::<Vec<_>>(),
-                )));
+            let timeline = Timeline::read(&disk, from, &snapshots, time_ms, calendar)?;
+            let found = timeline.select(&earlier, &mut notes)?;
+            if !ignore_digests {
+                timeline.check_end_of_epoch(&logs, progress)?;
             }
-            if found.is_before_log && found.zxid == Some(Zxid::ZERO) {
-                let reason = format!(
-                    "No transaction exists before {}; use --to-zxid 0 to restore an empty database",
-                    calendar.date(time_ms)
-                );
-                return Err(Failure::unexpected(with_notes(&reason, &found.notes)));
-            }
-            notes = found.notes;
-            found.zxid
+            found
         }
     };
     if logs.is_empty() && snapshots.len() > 1 && from.data == from.log {
@@ -437,85 +425,6 @@ fn earlier_histories(disk: &DiskRef, backup: &Path) -> Result<Vec<Earlier>, Fail
         found.extend(last.map(|(last, time_ms)| Earlier { directory, last, time_ms }));
     }
     Ok(found)
-}
-
-/// The result of [`find_time`].
-struct AtTime {
-    /// Last transaction at that time; `None` if there is no later one.
-    zxid: Option<Zxid>,
-    /// Whether all transactions are later. The state is then that of the snapshot before them,
-    /// which may be much older.
-    is_before_log: bool,
-    notes: Vec<String>,
-}
-
-/// The maximum number of clock jumps to report.
-const MAX_REPORTED_CLOCK_JUMPS: usize = 5;
-
-/// Finds the last transaction up to a time. If a clock was wrong, times go back, and other
-/// transactions may be meant: they are reported.
-fn find_time(
-    disk: &DiskRef,
-    from: &Directories,
-    (snapshots, logs): (&[Log], &[Log]),
-    time_ms: i64,
-    calendar: &dyn Calendar,
-) -> Result<AtTime, Failure> {
-    let (mut first, mut last, mut end) = (None, None, None);
-    // Transactions that are followed by one with a time that is too late.
-    let mut ends: Vec<(Zxid, i64)> = Vec::new();
-    for log in logs {
-        scan(disk, from, log, |record| {
-            let time = time_of(record);
-            first = first.or(Some((record.zxid, time)));
-            if time <= time_ms {
-                last = Some(record.zxid);
-            } else if let Some(before) = end.filter(|end| last == Some(*end))
-                && ends.len() <= MAX_REPORTED_CLOCK_JUMPS
-            {
-                ends.push((before, time));
-            }
-            end = Some(record.zxid);
-        })?;
-    }
-    let Some((first, first_time)) = first else {
-        return Ok(AtTime { zxid: None, is_before_log: false, notes: Vec::new() });
-    };
-    let Some(last) = last else {
-        let before = snapshots
-            .iter()
-            .rfind(|snapshot| snapshot.zxid < first && follows(snapshot.zxid, first));
-        let at = calendar.date(first_time);
-        let Some(before) = before else {
-            return Err(Failure::unexpected(format!(
-                "The requested time is before the oldest available transaction, {first} of {at}"
-            )));
-        };
-        let note = format!(
-            "The oldest available transaction is {first} of {at}; restoring the state before it \
-             from {}",
-            before.name
-        );
-        return Ok(AtTime { zxid: Some(before.zxid), is_before_log: true, notes: vec![note] });
-    };
-    ends.retain(|(zxid, _)| *zxid != last);
-    let steps = ends.iter().take(MAX_REPORTED_CLOCK_JUMPS);
-    let mut notes: Vec<String> = steps
-        .map(|(zxid, time)| {
-            format!(
-                "Clock jump: the transaction after zxid {zxid} is dated {}, but later ones have \
-                 earlier times",
-                calendar.date(*time)
-            )
-        })
-        .collect();
-    if !notes.is_empty() {
-        notes.push(format!(
-            "Using {last}, the last transaction up to the requested time; select another with \
-             --to-zxid"
-        ));
-    }
-    Ok(AtTime { zxid: (Some(last) != end).then_some(last), is_before_log: false, notes })
 }
 
 fn time_of(record: &Record<'_>) -> i64 {

@@ -79,9 +79,10 @@ fn read_sessions(mut reader: SnapshotReader) -> io::Result<Vec<(SessionId, i32)>
     Ok(sessions)
 }
 
-/// Returns the highest zxid in the nodes of a snapshot, without loading it.
-pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> {
-    let read = || -> io::Result<i64> {
+/// Returns the highest zxid in the nodes of a snapshot, without loading it. If that transaction
+/// wrote a znode's data, its time is known too.
+pub(crate) fn latest_change(disk: &DiskRef, path: &Path) -> Result<(Zxid, Option<i64>), Failure> {
+    let read = || -> io::Result<_> {
         let mut reader = SnapshotReader::open(disk, path)?;
         let sessions = int(&mut reader)?;
         skip(&mut reader, i64::from(sessions) * 12)?;
@@ -96,7 +97,7 @@ pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> 
                 }
             }
         }
-        let mut latest = 0;
+        let mut latest = (Zxid::ZERO, None);
         loop {
             let length = int(&mut reader)?;
             if length == 1 {
@@ -109,12 +110,14 @@ pub(crate) fn latest_zxid(disk: &DiskRef, path: &Path) -> Result<Zxid, Failure> 
             // The id of the ACL. The Stat after it has two zxids, two times, three versions, the
             // owner and a third zxid.
             skip(&mut reader, 8)?;
-            latest = latest.max(long(&mut reader)?).max(long(&mut reader)?);
-            skip(&mut reader, 8 + 8 + 4 + 4 + 4 + 8)?;
-            latest = latest.max(long(&mut reader)?);
+            let written = Zxid(long(&mut reader)?.max(long(&mut reader)?));
+            skip(&mut reader, 8)?;
+            latest = latest.max((written, Some(long(&mut reader)?)));
+            skip(&mut reader, 4 + 4 + 4 + 8)?;
+            latest = latest.max((Zxid(long(&mut reader)?), None));
         }
     };
-    read().map(Zxid).map_err(|error| corrupt(path, &system_text(&error)))
+    read().map_err(|error| corrupt(path, &system_text(&error)))
 }
 
 fn int(reader: &mut SnapshotReader) -> io::Result<i32> {
@@ -264,7 +267,10 @@ pub(crate) fn exact_from(
 ) -> Result<Zxid, Failure> {
     let end = snapshot.end.clone().unwrap_or_default();
     let named = snapshot.name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
-    Ok(latest_zxid(disk, path)?.max(named).max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
+    Ok(latest_change(disk, path)?
+        .0
+        .max(named)
+        .max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
 }
 
 /// A step of [`visit`].

@@ -295,9 +295,57 @@ fn a_purge_while_the_backup_is_stopped_starts_no_new_history() {
     }
     server.store.purge(3).unwrap();
     let pass = back_up(&data, &backup);
-    assert_eq!((pass.notes.len(), pass.through), (0, Some(Zxid(75))), "{pass:?}");
+    assert_eq!((pass.notes.len(), pass.through), (1, Some(Zxid(75))), "{pass:?}");
+    assert!(pass.notes[0].contains("gap between zxid 0xf and 0x2e"), "{pass:?}");
+    // The logs resume at 46, but the first snapshot for them is at 55.
+    for time_ms in [15_500, 45_500, 50_000] {
+        assert_in_gap(&backup, time_ms, [Zxid(15), Zxid(55)]);
+    }
+    for zxid in [14, 55, 60] {
+        assert_eq!(build(&backup, Point::Time(zxid * 1000 + 500)).unwrap().zxid, Zxid(zxid));
+    }
     assert_eq!(build(&backup, Point::Zxid(Zxid(12))).unwrap().zxid, Zxid(12));
     assert_eq!(build(&backup, Point::End).unwrap().tree.digest(), server.tree.digest());
+}
+
+#[track_caller]
+fn assert_in_gap(backup: &Path, time_ms: i64, nearest: [Zxid; 2]) {
+    let message = build(backup, Point::Time(time_ms)).err().expect("a refusal").message;
+    let offered = message.split("--to-zxid ").skip(1).flat_map(|it| it.split_whitespace().next());
+    assert_eq!(Vec::from_iter(offered), nearest.map(|zxid| zxid.to_string()), "{message}");
+    for zxid in nearest {
+        assert_eq!(build(backup, Point::Zxid(zxid)).unwrap().zxid, zxid);
+    }
+}
+
+#[test]
+fn a_time_is_refused_wherever_its_log_is_missing() {
+    let end = Zxid::new(1, 10);
+    for (lost, time_ms, nearest) in [
+        (&["log.1"][..], 5_500, [Zxid(0), Zxid(10)]),
+        (&["log.b"], 15_500, [Zxid(10), Zxid(20)]),
+        // Only the digest shows that the end of the epoch is missing.
+        (&["log.b", "snapshot.14"], 15_500, [Zxid(10), end]),
+        (&["log.100000001"], 25_500, [Zxid(20), end]),
+        (&["log.1", "log.b", "log.100000001"], 15_500, [Zxid(10), Zxid(20)]),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let data = Directories::one(scratch.path().join("data"));
+        let backup = scratch.path().join("backup");
+        let mut server = Server::start(&data, 0);
+        for last in [Zxid(0), Zxid(10), Zxid::new(1, 0)] {
+            server.tree.set_last_zxid(last);
+            server.create(10);
+            server.snapshot();
+        }
+        back_up(&data, &backup);
+        assert_eq!(build(&backup, Point::Time(20_500)).unwrap().zxid, Zxid(20), "no gap");
+        for name in lost {
+            fs::remove_file(backup.join("version-2").join(name)).unwrap();
+        }
+        assert_in_gap(&backup, time_ms, nearest);
+        assert_eq!(build(&backup, Point::Time(30_500)).unwrap().zxid, end, "{lost:?}");
+    }
 }
 
 #[test]

@@ -72,6 +72,22 @@ impl History<'_> {
         walk.finish()
     }
 
+    /// Passes the zxid and time of every transaction to `visit`, and returns the gaps between them.
+    ///
+    /// # Errors
+    /// A log cannot be read, or the budget is spent.
+    pub fn timeline(&self, mut visit: impl FnMut(Moment)) -> Result<Vec<Gap>, Error> {
+        let mut gaps = Vec::new();
+        self.walk(self.origin(), |step| {
+            match step {
+                Step::Record(at, _) => visit(at),
+                Step::Gap(gap) => gaps.push(gap),
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(gaps)
+    }
+
     /// Returns the highest zxid in the files.
     ///
     /// # Errors

@@ -1,0 +1,238 @@
+//! Finds the zxid for `restore --to-time`. If the files lack the state of that time, the restore is
+//! refused with the nearest states that they have.
+
+use super::{Attempt, Earlier, Log, replay, restore_from, with_notes};
+use crate::snapshot::latest_change;
+use crate::{Calendar, Failure, OnBytes};
+use oxkeeper_history::{Budget, Cause, Gap, History, Moment, Source};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::recovery::follows;
+use oxkeeper_store::{Directories, DiskRef, snapshot};
+use std::collections::BTreeMap;
+use std::time::UNIX_EPOCH;
+
+const MAX_REPORTED_CLOCK_JUMPS: usize = 5;
+
+/// What the logs show around a time.
+pub(super) struct Timeline<'a> {
+    disk: &'a DiskRef,
+    from: &'a Directories,
+    snapshots: &'a [Log],
+    calendar: &'a dyn Calendar,
+    time_ms: i64,
+    /// The last transaction up to the time, and the one after it in the logs.
+    last: Option<Moment>,
+    next: Option<Moment>,
+    /// Earlier candidates for `last`, each with the later time that followed it.
+    clock_jumps: Vec<(Zxid, i64)>,
+    gaps: Vec<Gap>,
+    /// The times of the zxids that messages may offer.
+    times: BTreeMap<Zxid, i64>,
+}
+
+impl<'a> Timeline<'a> {
+    /// Reads all logs, since a clock may have stepped back anywhere in them.
+    pub fn read(
+        disk: &'a DiskRef,
+        from: &'a Directories,
+        snapshots: &'a [Log],
+        time_ms: i64,
+        calendar: &'a dyn Calendar,
+    ) -> Result<Self, Failure> {
+        let mut last: Option<Moment> = None;
+        let mut next = None;
+        let mut clock_jumps = Vec::new();
+        let mut times = BTreeMap::new();
+        let visit = |at: Moment| {
+            if snapshots.binary_search_by_key(&at.zxid, |file| file.zxid).is_ok() {
+                times.insert(at.zxid, at.time_ms);
+            }
+            if at.time_ms > time_ms {
+                next.get_or_insert(at);
+            } else if let (Some(before), Some(later)) = (last.replace(at), next.take())
+                && clock_jumps.len() < MAX_REPORTED_CLOCK_JUMPS
+            {
+                clock_jumps.push((before.zxid, later.time_ms));
+            }
+        };
+        let mut gaps =
+            History::open(&Source::new(from.snapshots(), from.logs()), Budget::UNLIMITED)
+                .and_then(|history| history.timeline(visit))
+                .map_err(|error| Failure::unexpected(error.to_string()))?;
+        gaps.retain(|gap| !matches!(gap.cause, Cause::Fork(_)));
+        times.extend(gaps.iter().filter_map(|gap| Some((gap.after, gap.after_ms?))));
+        times.extend(last.map(|at| (at.zxid, at.time_ms)));
+        Ok(Self { disk, from, snapshots, calendar, time_ms, last, next, clock_jumps, gaps, times })
+    }
+
+    /// Returns the zxid of the state at the time, or `None` for the newest state.
+    pub fn select(
+        &self,
+        earlier: &[Earlier],
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Zxid>, Failure> {
+        let date = |time_ms| self.calendar.date(time_ms);
+        for (zxid, time_ms) in &self.clock_jumps {
+            notes.push(format!(
+                "Clock jump: the transaction after zxid {zxid} is dated {}, but later ones have \
+                 earlier times",
+                date(*time_ms)
+            ));
+        }
+        let is_before_gap = |last: &Moment| self.gaps.iter().any(|gap| gap.after == last.zxid);
+        let Some(last) = self.last.filter(|last| !is_before_gap(last)) else {
+            return self.select_snapshot(earlier, notes).map(Some);
+        };
+        if !self.is_reachable(last.zxid) {
+            return Err(self.refusal(earlier, notes));
+        }
+        if !notes.is_empty() {
+            notes.push(format!(
+                "Using {}, the last transaction up to the requested time; select another with \
+                 --to-zxid",
+                last.zxid
+            ));
+        }
+        if self.next.is_none() && last.time_ms < self.time_ms {
+            notes.push(format!(
+                "These files end at {}, before the requested time; any later writes are missing",
+                date(last.time_ms)
+            ));
+        }
+        Ok(self.next.map(|_| last.zxid))
+    }
+
+    /// For a time that no log covers. A snapshot has its state if it is older, and no transaction
+    /// is missing between it and the next one.
+    fn select_snapshot(
+        &self,
+        earlier: &[Earlier],
+        notes: &mut Vec<String>,
+    ) -> Result<Zxid, Failure> {
+        let Some(file) = self.snapshots.iter().rfind(|file| self.is_before_next(file)) else {
+            return Err(self.refusal(earlier, notes));
+        };
+        // The server may still have been using an earlier history then.
+        let is_ambiguous = self.last.is_none() && self.next.is_some() && !earlier.is_empty();
+        let leads_to_next = self.next.is_none_or(|next| follows(file.zxid, next.zxid));
+        let is_past_last = self.last.is_none_or(|last| file.zxid > last.zxid);
+        if is_ambiguous || !leads_to_next || !is_past_last {
+            return Err(self.refusal(earlier, notes));
+        }
+        if file.zxid == Zxid::ZERO && self.next.is_some() {
+            return Err(Failure::unexpected(format!(
+                "No transaction exists before {}; use --to-zxid 0 to restore an empty database",
+                self.calendar.date(self.time_ms)
+            )));
+        }
+        if !self.is_older(file) || self.first_state(file) != Some(file.zxid) {
+            return Err(self.refusal(earlier, notes));
+        }
+        notes.push(match self.next {
+            Some(next) => format!(
+                "The next transaction is {} of {}; restoring the state before it from {}",
+                next.zxid,
+                self.calendar.date(next.time_ms),
+                file.name
+            ),
+            None => format!("These files end with {}; any later writes are missing", file.name),
+        });
+        Ok(file.zxid)
+    }
+
+    /// Refuses a time between two epochs if the first transaction of the later one has the digest
+    /// of another state. Any epoch may follow any zxid, so nothing else may show a missing log.
+    pub fn check_end_of_epoch(&self, logs: &[Log], progress: OnBytes<'_>) -> Result<(), Failure> {
+        let (Some(last), Some(next)) = (self.last, self.next) else { return Ok(()) };
+        if next.zxid.epoch() == last.zxid.epoch()
+            || self.gaps.iter().any(|gap| gap.after == last.zxid)
+        {
+            return Ok(());
+        }
+        for file in self.snapshots.iter().rev().filter(|file| file.zxid <= last.zxid) {
+            let attempt =
+                restore_from(self.disk, self.from, file, logs, Some(last.zxid), false, progress)?;
+            let Attempt::Done(mut state) = attempt else { continue };
+            let mut mismatch = None;
+            let range = (Some(next.zxid), last.zxid);
+            replay(self.disk, self.from, logs, range, &mut state, &mut mismatch, progress)?;
+            if mismatch.is_some() {
+                let evidence = format!(
+                    "The digest of zxid {} shows that transactions are missing before it",
+                    next.zxid
+                );
+                return Err(self.refusal(&[], &[evidence]));
+            }
+            break;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the logs lead from a snapshot to a zxid without a gap.
+    fn is_reachable(&self, zxid: Zxid) -> bool {
+        let Some(base) = self.snapshots.iter().rfind(|file| file.zxid <= zxid) else {
+            return false;
+        };
+        let is_covered = |gap: &Gap| {
+            base.zxid > gap.after
+                && gap.before.is_some_and(|next| next <= base.zxid || follows(base.zxid, next))
+        };
+        self.gaps.iter().all(|gap| gap.after >= zxid || is_covered(gap))
+    }
+
+    fn is_before_next(&self, file: &Log) -> bool {
+        self.next.is_none_or(|next| file.zxid < next.zxid)
+    }
+
+    /// Returns whether a snapshot is known to hold no change after the time. A backup keeps the
+    /// modification time of the file, and any other copy can only make it later.
+    fn is_older(&self, file: &Log) -> bool {
+        let path = self.from.snapshots().join(&file.name);
+        let time_ms = match latest_change(self.disk, &path) {
+            Ok((zxid, Some(time_ms))) if zxid >= file.zxid => Some(time_ms),
+            _ => {
+                let modified = path.metadata().and_then(|metadata| metadata.modified()).ok();
+                modified
+                    .and_then(|time| Some(time.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64))
+            }
+        };
+        time_ms.is_some_and(|time_ms| time_ms <= self.time_ms)
+    }
+
+    /// Returns the first zxid that a snapshot can restore, which is above its name if it is fuzzy.
+    fn first_state(&self, file: &Log) -> Option<Zxid> {
+        let path = self.from.snapshots().join(&file.name);
+        let end = snapshot::verify(self.disk, &path).ok()?;
+        let known = [file.zxid, latest_change(self.disk, &path).ok()?.0].into_iter();
+        let zxid = known.chain(end.last_zxid).chain(end.digest.map(|it| it.zxid)).max()?;
+        (zxid == file.zxid || self.is_reachable(zxid)).then_some(zxid)
+    }
+
+    fn refusal(&self, earlier: &[Earlier], notes: &[String]) -> Failure {
+        let last = self.last.map(|last| last.zxid);
+        let count = self.snapshots.partition_point(|file| {
+            Some(file.zxid) <= last || self.is_before_next(file) && self.is_older(file)
+        });
+        let (older, newer) = self.snapshots.split_at(count);
+        let ends_of_logs = self.gaps.iter().map(|gap| gap.after).chain(last);
+        let before = ends_of_logs
+            .filter(|zxid| Some(*zxid) <= last && self.is_reachable(*zxid))
+            .chain(older.iter().rev().find_map(|file| self.first_state(file)))
+            .max();
+        let after = newer.iter().find_map(|file| self.first_state(file));
+        let mut lines = notes.to_vec();
+        lines.extend(self.gaps.iter().rfind(|gap| Some(gap.after) <= last).map(Gap::to_string));
+        for (side, zxid) in [("earlier", before), ("later", after)] {
+            let Some(zxid) = zxid else { continue };
+            let date = self.times.get(&zxid).map(|ms| format!(" ({})", self.calendar.date(*ms)));
+            lines.push(format!(
+                "Nearest {side} point: --to-zxid {zxid}{}",
+                date.unwrap_or_default()
+            ));
+        }
+        lines.extend(earlier.iter().map(|earlier| earlier.advice(self.calendar)));
+        let place = if before.is_some() { "inside a gap in" } else { "before the oldest state of" };
+        let reason = format!("{} is {place} this backup", self.calendar.date(self.time_ms));
+        Failure::unexpected(with_notes(&reason, &lines))
+    }
+}
