@@ -8,7 +8,7 @@ use clap::ArgMatches;
 use oxkeeper_cli::http::{self, Response};
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
-use oxkeeper_datadir::archive::{self, Archive, Entry};
+use oxkeeper_datadir::archive::{self, Archive, Saved};
 use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::system_text;
 use serde_json::Value;
@@ -17,6 +17,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8080;
+/// ZooKeeper, and Oxkeeper before 0.4.0, ignore `persist`, and keep the snapshot in their dataDir.
+const COMMAND: &str = "snapshot?streaming=true&persist=false";
+/// A retry would succeed and hide the failure, so schedulers need to tell it from others.
+const EXIT_ZXID_FELL: u8 = 3;
 /// An unresponsive server is skipped after this time, not after the much longer `--timeout`.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Attempts per server while it is rate limited or its snapshots are fuzzy.
@@ -53,14 +57,17 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
         eprintln!("{warning}");
     }
     let saved = client.save_from_any(servers, &mut archive)?;
+    if let Some(last) = saved.exempted.last() {
+        let message = format!(
+            "The zxid has fallen since {}: the ensemble may have lost data, or was restored. The \
+             download is saved. That snapshot and all earlier ones are now exempt from --retain: \
+             restore one by its file name, or delete them if they are obsolete",
+            client.directory.join(last.name()).display()
+        );
+        return Err(Failure { exit_code: EXIT_ZXID_FELL, message });
+    }
     if let Some(count) = matches.get_one::<i32>("retain") {
-        for entry in archive.retain(count.unsigned_abs() as usize, &saved)? {
-            eprintln!(
-                "Keeping {}: its zxid is higher than the server's. Check whether the ensemble has \
-                 lost data, and delete the file if it is obsolete",
-                entry.name()
-            );
-        }
+        archive.retain(count.unsigned_abs() as usize, &saved.entry)?;
     }
     Ok(0)
 }
@@ -96,14 +103,14 @@ impl Client<'_> {
         &self,
         mut servers: Vec<Url>,
         archive: &mut Archive,
-    ) -> Result<Entry, Failure> {
+    ) -> Result<Saved, Failure> {
         for attempt in 0..MAX_ATTEMPTS {
             if attempt > 0 && !servers.is_empty() {
                 std::thread::sleep(RETRY_INTERVAL);
             }
             for server in std::mem::take(&mut servers) {
                 match self.save(&server, archive) {
-                    Ok(entry) => return Ok(entry),
+                    Ok(saved) => return Ok(saved),
                     Err(AttemptError { reason, is_transient }) => {
                         eprintln!("{server}: {}", oxkeeper_cli::escape_controls(&reason));
                         servers.extend(is_transient.then_some(server));
@@ -116,16 +123,22 @@ impl Client<'_> {
         ))
     }
 
-    fn save(&self, server: &Url, archive: &mut Archive) -> Result<Entry, AttemptError> {
-        let probe = self.get(server, "is_read_only", None, PROBE_TIMEOUT.min(self.timeout))?;
+    fn save(&self, server: &Url, archive: &mut Archive) -> Result<Saved, AttemptError> {
+        let probe = self.get(server, "is_read_only", None, PROBE_TIMEOUT.min(self.timeout));
+        let probe = probe.map_err(|error| {
+            let mut error = AttemptError::from(error);
+            if server.is_https && server.port == DEFAULT_PORT {
+                error.reason += " (the default port is 8080 with HTTPS too; a proxy may need :443)";
+            }
+            error
+        })?;
         if read_json(probe)?["read_only"] == true {
             return Err(
                 Failure::unexpected("the server is read-only, so its data may be stale").into()
             );
         }
         let progress = Progress::step("Downloading and verifying the snapshot");
-        let mut response =
-            self.get(server, "snapshot?streaming=true", Some(&self.authorization), self.timeout)?;
+        let mut response = self.get(server, COMMAND, Some(&self.authorization), self.timeout)?;
         if response.status != 200 || response.is_json {
             read_json(response)?;
             return Err(Failure::unexpected("the response contains no snapshot").into());
@@ -143,17 +156,17 @@ impl Client<'_> {
             }
             eprintln!("{server}: {reason}; restoring it needs --ignore-digests");
         }
-        let now = jiff::Timestamp::now().strftime(archive::TIME_FORMAT);
-        let entry = download.commit(now.to_string())?;
+        let now = || jiff::Timestamp::now().strftime(archive::TIME_FORMAT).to_string();
+        let saved = download.commit(now)?;
         let state = &download.snapshot.state;
         state.notes.iter().for_each(|note| eprintln!("{note}"));
         say!(
             "Saved {}: zxid {}, {} nodes, from {server}",
-            self.directory.join(entry.name()).display(),
+            self.directory.join(saved.entry.name()).display(),
             state.zxid,
             state.tree.node_count() - 1
         );
-        Ok(entry)
+        Ok(saved)
     }
 
     fn get(

@@ -4,6 +4,10 @@
 //! name only after it is durable and verified, so a failed one never replaces a good backup. Files
 //! with other names are left alone.
 
+mod exempt;
+
+pub use exempt::Exempt;
+
 use crate::Failure;
 use crate::restore::SnapshotFile;
 use oxkeeper_proto::Zxid;
@@ -13,6 +17,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The `strftime` format of the time in a file name. It sorts chronologically.
 pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
@@ -20,13 +25,15 @@ pub const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// A snapshot in an archive. Entries sort from oldest to newest.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    time: String,
+    /// When it was saved, in [`TIME_FORMAT`].
+    pub time: String,
     /// The last transaction in the snapshot.
     pub zxid: Zxid,
 }
 
 impl Entry {
-    fn parse(name: &str) -> Option<Self> {
+    /// Parses a file name.
+    pub fn parse(name: &str) -> Option<Self> {
         let (time, zxid) =
             name.strip_prefix("snapshot-")?.strip_suffix(".snap")?.split_once('-')?;
         let entry = Self { time: time.to_owned(), zxid: Zxid::from_hex(zxid)? };
@@ -103,22 +110,20 @@ impl Archive {
         Ok(Download { snapshot: SnapshotFile::load(&path)?, archive: self })
     }
 
-    /// Deletes old snapshots until `count` are left, and returns those that had to stay in
-    /// addition.
-    ///
-    /// `saved` always stays, even if the clock has gone back. So do snapshots with a higher zxid:
-    /// an ensemble that has lost its data must not rotate out the backups that can restore it.
+    /// Deletes old snapshots until `count` are left beside the [`Exempt`] ones. `saved` always
+    /// stays, even if the clock has gone back.
     ///
     /// # Errors
     /// The directory cannot be read or written.
-    pub fn retain(&self, count: usize, saved: &Entry) -> Result<Vec<Entry>, Failure> {
-        let others = list(&self.directory)?.into_iter().filter(|entry| entry != saved);
-        let (ahead, older): (Vec<_>, Vec<_>) = others.partition(|entry| entry.zxid > saved.zxid);
+    pub fn retain(&self, count: usize, saved: &Entry) -> Result<(), Failure> {
+        let exempt = Exempt::read(&self.directory)?;
+        let mut older = list(&self.directory)?;
+        older.retain(|entry| entry != saved && !exempt.contains(entry));
         for entry in older.iter().rev().skip(count.saturating_sub(1)) {
             let path = self.directory.join(entry.name());
             fs::remove_file(&path).map_err(|error| Failure::of_file(&path, &error))?;
         }
-        Ok(ahead)
+        Ok(())
     }
 
     fn temporary(&self) -> PathBuf {
@@ -140,16 +145,33 @@ pub struct Download<'a> {
 }
 
 impl Download<'_> {
-    /// Adds the snapshot to the archive, durably. `time` is in [`TIME_FORMAT`].
+    /// Adds the snapshot to the archive, durably. `now` returns the time in [`TIME_FORMAT`].
     ///
     /// # Errors
     /// The disk fails.
-    pub fn commit(&self, time: String) -> Result<Entry, Failure> {
+    pub fn commit(&self, now: impl Fn() -> String) -> Result<Saved, Failure> {
         let Archive { disk, directory, .. } = self.archive;
-        let entry = Entry { time, zxid: self.snapshot.state.zxid };
+        let state = &self.snapshot.state;
+        let mut entry = Entry { time: now(), zxid: state.zxid };
+        let entries = list(directory)?;
+        // Within one second, names sort by zxid, which would hide a fall.
+        if entries.iter().any(|other| other.time == entry.time && other.zxid > entry.zxid) {
+            std::thread::sleep(Duration::from_secs(1));
+            entry.time = now();
+        }
+        // This comes first: after a crash, elections may have raised the zxid by the next run.
+        let exempted = Exempt::update(directory, entries, &entry, state.tree.digest())?;
         disk.rename(&self.archive.temporary(), &directory.join(entry.name()))
             .and_then(|()| disk.sync_directory(directory))
             .map_err(|error| Failure::of_file(directory, &error))?;
-        Ok(entry)
+        Ok(Saved { entry, exempted })
     }
+}
+
+/// The result of [`Download::commit`].
+pub struct Saved {
+    /// The new snapshot.
+    pub entry: Entry,
+    /// The earlier ones that have become [`Exempt`] because the zxid has fallen, oldest first.
+    pub exempted: Vec<Entry>,
 }

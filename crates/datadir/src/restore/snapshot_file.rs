@@ -9,6 +9,7 @@ use crate::{Failure, archive, snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_store::RealDisk;
+use oxkeeper_store::names::VERSION_DIRECTORY;
 use std::path::{Path, PathBuf};
 
 /// A snapshot with valid checksums.
@@ -26,8 +27,19 @@ impl SnapshotFile {
     /// It is unreadable, truncated or corrupt.
     pub fn load(path: &Path) -> Result<Self, Failure> {
         let failed = |reason| Failure::unexpected(format!("{}: {reason}", path.display()));
-        let loaded = snapshot::load(path)?;
+        let mut loaded = snapshot::load(path)?;
         let end = loaded.end.clone().map_err(failed)?;
+        let mut notes = Vec::new();
+        // A download may have any name, such as snapshot.20261229. Servers name a snapshot above
+        // its last zxid only at the start of an epoch, or when they restore it in place.
+        let is_of_server = path.parent().is_some_and(|it| it.ends_with(VERSION_DIRECTORY));
+        if let (Some(named), Some(last), false) = (loaded.name_zxid, end.last_zxid, is_of_server)
+            && named.counter() != 0
+            && (named > last || named.epoch() < last.epoch())
+        {
+            notes.push(format!("Ignoring zxid {named} in the file name; the snapshot has {last}"));
+            loaded.name_zxid = None;
+        }
         // A file that is truncated between two sections has valid checksums, but no last zxid.
         let declared = loaded.name_zxid.or(end.last_zxid).ok_or_else(|| {
             failed(
@@ -39,7 +51,6 @@ impl SnapshotFile {
         let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?;
         let mut tree = loaded.tree;
         tree.set_last_zxid(zxid);
-        let mut notes = Vec::new();
         // A server that has applied no transaction writes a digest of zeros.
         let digest = end.digest.filter(|it| it.version == DIGEST_VERSION && it.zxid > Zxid::ZERO);
         let inconsistency = match digest {
@@ -73,13 +84,18 @@ impl SnapshotFile {
 pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<Restored, Failure> {
     let path = if from.is_file() { from.to_owned() } else { newest_in(from)? };
     let SnapshotFile { mut state, inconsistency } = SnapshotFile::load(&path)?;
+    let entries = if from.is_file() { Vec::new() } else { archive::list(from)? };
     if point != Point::End && point != Point::Zxid(state.zxid) {
-        return Err(Failure::usage(format!(
+        let reason = format!(
             "{} holds only the state at zxid {}. Remove --to-zxid or --to-time, and select a \
              snapshot with --from FILE",
             path.display(),
             state.zxid
-        )));
+        );
+        return Err(Failure::usage(with_choices(&reason, &entries)));
+    }
+    if !entries.is_empty() {
+        state.notes.extend(archive::Exempt::read(from)?.warning(&entries));
     }
     if let Some(evidence) = inconsistency {
         let reason = format!("{} is a fuzzy snapshot ({evidence})", path.display());
@@ -94,12 +110,19 @@ pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<R
     Ok(state)
 }
 
-/// Returns the newest snapshot of an archive. Errors list the choices, since the image has no `ls`.
+/// Adds the snapshots to an error, since the image has no `ls`.
+fn with_choices(reason: &str, entries: &[archive::Entry]) -> String {
+    let choices: Vec<_> = entries.iter().map(|it| format!("available: {}", it.name())).collect();
+    with_notes(reason, &choices)
+}
+
+/// Returns the newest snapshot of an archive.
 fn newest_in(directory: &Path) -> Result<PathBuf, Failure> {
     let refuse = |reason: &str, entries: &[archive::Entry]| {
-        let choices: Vec<_> =
-            entries.iter().map(|it| format!("available: {}", it.name())).collect();
-        Err(Failure::unexpected(with_notes(&format!("{} {reason}", directory.display()), &choices)))
+        Err(Failure::unexpected(with_choices(
+            &format!("{} {reason}", directory.display()),
+            entries,
+        )))
     };
     if matches!(directory.try_exists(), Ok(false)) {
         let siblings = directory.parent().and_then(|parent| archive::list(parent).ok());

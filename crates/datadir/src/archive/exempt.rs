@@ -1,0 +1,90 @@
+//! The snapshots that were saved before the zxid fell, which retention never deletes.
+//!
+//! An ensemble that has lost its data must not rotate out the backups that can restore it. Each
+//! election raises its zxid again, so the fall is recorded: a file lists one snapshot per line.
+
+use super::Entry;
+use crate::Failure;
+use oxkeeper_store::{RealDisk, names, snapshot};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+const FILE: &str = "oxkeeper.exempt";
+
+/// The list of an archive. Oxkeeper 0.3.0 wrote none.
+pub struct Exempt(Option<String>);
+
+impl Exempt {
+    /// Reads the list.
+    ///
+    /// # Errors
+    /// It exists and cannot be read.
+    pub fn read(directory: &Path) -> Result<Self, Failure> {
+        let path = directory.join(FILE);
+        match fs::read_to_string(&path) {
+            Ok(text) => Ok(Self(Some(text))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self(None)),
+            Err(error) => Err(Failure::of_file(&path, &error)),
+        }
+    }
+
+    /// Returns whether a snapshot is exempt.
+    pub fn contains(&self, entry: &Entry) -> bool {
+        self.0.as_ref().is_some_and(|text| text.contains(&entry.name()))
+    }
+
+    /// Returns a warning for a reader of the newest of `entries`, if some of them are exempt.
+    pub fn warning(&self, entries: &[Entry]) -> Option<String> {
+        let last = entries.iter().rfind(|entry| self.contains(entry))?;
+        Some(format!(
+            "The zxid fell after {} was saved. If the ensemble lost data then, select that file",
+            last.name()
+        ))
+    }
+
+    /// Durably exempts the `entries` before a fall that is not recorded yet, and returns them.
+    /// `new` is about to be saved, and has this `digest`.
+    pub(super) fn update(
+        directory: &Path,
+        entries: Vec<Entry>,
+        new: &Entry,
+        digest: u64,
+    ) -> Result<Vec<Entry>, Failure> {
+        let list = Self::read(directory)?;
+        let (known, mut added): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|entry| list.contains(entry));
+        // Until the first write of an epoch, members report the same state under different zxids.
+        let is_same_state = |entry: &Entry| {
+            entry.zxid.counter() == 0 && digest_of(&directory.join(entry.name())) == Some(digest)
+        };
+        let falls = |from: &Entry, to: &Entry| from.zxid > to.zxid && !is_same_state(from);
+        let ahead = added.iter().rposition(|entry| falls(entry, new));
+        // Saved files are compared with each other only once. A clock that was set back disorders
+        // their names, which would otherwise fail one run after another.
+        let unrecorded = added.windows(2).rposition(|pair| {
+            list.0.is_none() && pair[1].time <= new.time && falls(&pair[0], &pair[1])
+        });
+        added.truncate(ahead.max(unrecorded).map_or(0, |last| last + 1));
+        if list.0.is_none() || !added.is_empty() {
+            let text: String =
+                known.iter().chain(&added).map(|entry| entry.name() + "\n").collect();
+            write(directory, &text)
+                .map_err(|error| Failure::of_file(&directory.join(FILE), &error))?;
+        }
+        Ok(added)
+    }
+}
+
+fn digest_of(path: &Path) -> Option<u64> {
+    Some(snapshot::verify(&RealDisk::shared(), path).ok()?.digest?.digest)
+}
+
+fn write(directory: &Path, text: &str) -> io::Result<()> {
+    let temporary = directory.join(format!("{}exempt", names::TEMPORARY_PREFIX));
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&temporary, directory.join(FILE))?;
+    RealDisk::shared().sync_directory(directory)
+}
