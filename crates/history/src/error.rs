@@ -18,7 +18,9 @@ pub enum Error {
     #[error("Cannot decode transaction {0}: {1}. A newer version may have written it")]
     Undecodable(Zxid, String),
     /// The time is before the first transaction in the logs.
-    #[error("The requested point is before the history in these files. Try an older backup")]
+    #[error(
+        "The requested point is before the history in these files. Try another server or a backup"
+    )]
     BeforeHistory,
     /// A clock has stepped back, so that the time stands for both of these zxids.
     #[error(
@@ -84,7 +86,7 @@ fn why_no_snapshot(oldest: Option<Zxid>, reasons: &[String]) -> String {
         None => "No snapshot found. Specify the dataDir as well as the dataLogDir".into(),
         Some(oldest) if reasons.is_empty() => format!(
             "The requested point is before the history in these files: the oldest snapshot is at \
-             zxid {oldest}, and older ones were purged or moved aside. Try an older backup"
+             zxid {oldest}, and older ones were purged or moved aside. Try another server or a backup"
         ),
         Some(_) => format!(
             "No usable snapshot before the requested point: {}. Try another server or a backup",

@@ -136,6 +136,23 @@ impl<'a> History<'a> {
         })
     }
 
+    /// Opens one snapshot file of any name, which has no change after `zxid`.
+    pub fn of_snapshot(path: &Path, zxid: Zxid, budget: Budget<'a>) -> Self {
+        let directory = path.parent().unwrap_or(path);
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Self {
+            source: Source::new(directory.to_owned(), directory.to_owned()),
+            budget,
+            disk: RealDisk::shared(),
+            logs: Vec::new(),
+            snapshots: vec![Snapshot { zxid, name, reach: OnceCell::new() }],
+            record: None,
+            clients: OnceCell::new(),
+            aside: BTreeSet::new(),
+            unreported_bytes: Cell::new(0),
+        }
+    }
+
     /// Returns the first transaction in the logs; `None` if they have none.
     ///
     /// # Errors

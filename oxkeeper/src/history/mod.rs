@@ -2,6 +2,8 @@
 //! point in time. This module parses the options and prints the results; `oxkeeper-history` reads
 //! the logs and snapshots.
 
+mod downloads;
+mod export;
 mod json;
 mod location;
 mod text;
@@ -9,14 +11,13 @@ mod text;
 use crate::calendar::Local;
 use crate::{output, when};
 use clap::ArgMatches;
+use downloads::Downloads;
 use location::Location;
-use oxkeeper_cli::export;
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
-    Bound, Budget, Cause, Data, Detail, Entry, Error, Gap, History, Kind, Moment, Point, Query,
-    Scope,
+    Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Moment, Point, Query, Scope,
 };
 use oxkeeper_proto::{AclEntry, SessionId, Zxid, path};
 use std::io::{self, BufWriter, Write};
@@ -48,6 +49,9 @@ fn answer(matches: &ArgMatches) -> Result<(), Failure> {
     path::validate(path).map_err(|error| {
         Failure::usage(format!("Invalid znode path {}: {error}", text::one_line(path)))
     })?;
+    if let Some(downloads) = Downloads::find(matches)? {
+        return downloads.export(matches, path);
+    }
     let place = Location::find(matches)?;
     let progress = &Progress::bytes("Searching");
     let proceed = || {
@@ -225,63 +229,9 @@ impl Search<'_> {
             error => self.failure(&error.to_string()),
         })?;
         self.progress.finish();
-        let is_only = self.matches.get_flag("only");
-        // The whole subtree is read even for one znode, whose counter depends on its children.
-        let nodes = past.nodes.iter().filter(|(path, _)| !is_only || *path == root);
-        let mut out = output::buffered();
-        writeln!(out, "{}", export::header(root))?;
-        let (mut count, mut left_out) = (0, 0);
-        for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {
-            let kind = match node.kind {
-                Kind::Persistent => export::Kind::Persistent,
-                Kind::Container => export::Kind::Container,
-                Kind::Ttl(ttl_ms) => export::Kind::Ttl(ttl_ms),
-                Kind::Ephemeral(owner) if self.matches.get_flag("ephemerals") => {
-                    export::Kind::Ephemeral(owner.0)
-                }
-                Kind::Ephemeral(_) => {
-                    left_out += 1;
-                    continue;
-                }
-            };
-            let exported = export::Node {
-                path: export::relative(root, path).to_owned(),
-                data: if let Data::Bytes(data) = &node.value.data {
-                    Some(data.to_vec())
-                } else {
-                    None
-                },
-                acl: node.value.acl.iter().flat_map(|acl| acl.iter().map(entry_of)).collect(),
-                kind,
-                next_sequence: u32::try_from(node.next_sequence).unwrap_or(0),
-            };
-            writeln!(out, "{}", exported.line())?;
-            count += 1;
-        }
-        writeln!(out, "{}", export::end(count))?;
-        out.flush()?;
-
-        let time = past.time_ms.map_or(String::new(), |ms| format!(" ({})", self.local.iso(ms)));
-        let mut remarks = vec![format!(
-            "Exported {count} znodes of {root} as of zxid {}{time}; skipped {left_out} ephemeral \
-             znodes.",
-            past.zxid
-        )];
-        remarks.extend(past.misfit.map(|zxid| {
-            format!(
-                "Transaction {zxid} is inconsistent with the preceding state; a log is probably \
-                 missing. Compare with another server or a backup."
-            )
-        }));
-        remarks.extend(
-            self.uncommitted_warning(past.zxid).into_iter().chain(self.place.hints(&self.history)),
-        );
-        for remark in remarks {
-            let line = if self.matches.get_flag("json") { json::remark(&remark) } else { remark };
-            // Without standard error there is no way to report anything.
-            let _ = writeln!(output::errors(), "{line}");
-        }
-        Ok(())
+        let remarks =
+            self.uncommitted_warning(past.zxid).into_iter().chain(self.place.hints(&self.history));
+        export::print(self.matches, root, &past, remarks)
     }
 }
 

@@ -1,0 +1,161 @@
+//! `history --export` from a snapshot file, or from the directory of `backup --server`.
+//!
+//! There are no logs between such snapshots. `--at` therefore needs a point that one of them has,
+//! while `--before` takes the newest earlier one and warns that changes may be missing.
+
+use super::{export, text};
+use crate::calendar::Local;
+use crate::when;
+use clap::ArgMatches;
+use jiff::{civil::DateTime, tz::Offset};
+use oxkeeper_cli::progress::Progress;
+use oxkeeper_datadir::Failure;
+use oxkeeper_datadir::archive::{self, Entry, Exempt};
+use oxkeeper_datadir::restore::SnapshotFile;
+use oxkeeper_history::{Bound, Budget, History, Point, Source};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::names::VERSION_DIRECTORY;
+use std::path::{Path, PathBuf};
+
+/// The snapshots of `--from`.
+pub struct Downloads {
+    /// Oldest first; never empty.
+    files: Vec<Download>,
+    /// Says that the zxid has fallen.
+    warning: Option<String>,
+}
+
+struct Download {
+    path: PathBuf,
+    zxid: Zxid,
+    /// The Unix time in its name, in seconds. The state is from before the end of that second.
+    second: Option<i64>,
+    /// Set if the file had to be loaded for its zxid.
+    verified: Option<Verified>,
+}
+
+#[derive(Clone)]
+struct Verified {
+    zxid: Zxid,
+    inconsistency: Option<String>,
+}
+
+impl Verified {
+    /// Loads the whole tree, because only its digest shows whether the snapshot is fuzzy.
+    fn load(path: &Path) -> Result<Self, Failure> {
+        let _progress = Progress::step("Verifying the snapshot");
+        let SnapshotFile { state, inconsistency } = SnapshotFile::load(path)?;
+        Ok(Self { zxid: state.zxid, inconsistency })
+    }
+}
+
+impl Downloads {
+    /// Returns `None` if `--from` names anything else.
+    pub fn find(matches: &ArgMatches) -> Result<Option<Self>, Failure> {
+        let Some(from) = matches.get_one::<PathBuf>("from") else { return Ok(None) };
+        let entries = archive::list(from).unwrap_or_default();
+        let has_server_files = || {
+            from.join(VERSION_DIRECTORY).exists()
+                || History::open(&Source::new(from.clone(), from.clone()), Budget::UNLIMITED)
+                    .is_ok()
+        };
+        if !from.is_file() && (entries.is_empty() || has_server_files()) {
+            return Ok(None);
+        }
+        if !matches.get_flag("export")
+            || matches.contains_id("log-dir")
+            || matches.contains_id("aside")
+        {
+            return Err(Failure::usage(format!(
+                "{} is a file or a directory of downloaded snapshots, which supports only \
+                 --export, without --log-dir and --aside. To list changes, pass a dataDir or a \
+                 continuous backup, or a zoo.cfg with --config",
+                from.display()
+            )));
+        }
+        if from.is_file() {
+            let verified = Verified::load(from)?;
+            let second =
+                from.file_name().and_then(|name| second_of(&Entry::parse(name.to_str()?)?));
+            let file = Download {
+                path: from.clone(),
+                zxid: verified.zxid,
+                second,
+                verified: Some(verified),
+            };
+            return Ok(Some(Self { files: vec![file], warning: None }));
+        }
+        let files = entries.iter().map(|entry| Download {
+            path: from.join(entry.name()),
+            zxid: entry.zxid,
+            second: second_of(entry),
+            verified: None,
+        });
+        Ok(Some(Self { files: files.collect(), warning: Exempt::read(from)?.warning(&entries) }))
+    }
+
+    pub fn export(&self, matches: &ArgMatches, root: &str) -> Result<(), Failure> {
+        let before = self.bound(matches, "before")?;
+        let file = self.select(self.bound(matches, "at")?, before)?;
+        let shown = file.path.display();
+        let verified = file.verified.clone().map_or_else(|| Verified::load(&file.path), Ok)?;
+        let past = History::of_snapshot(&file.path, verified.zxid, Budget::UNLIMITED)
+            .export(root, Point::End)
+            .map_err(|error| self.refusal(&format!("{shown}: {error}")))?;
+        let mut warnings = vec![match before {
+            Some(_) => format!(
+                "Read {shown}, the newest snapshot before the requested point. Any changes \
+                 between the two are missing."
+            ),
+            None => format!("Read {shown}."),
+        }];
+        warnings.extend(verified.inconsistency.map(|evidence| {
+            format!("The snapshot is fuzzy ({evidence}), so the znodes may be inconsistent.")
+        }));
+        export::print(matches, root, &past, warnings.into_iter().chain(self.warning.clone()))
+    }
+
+    fn bound(&self, matches: &ArgMatches, option: &str) -> Result<Option<Bound>, Failure> {
+        let Some(given) = matches.get_one::<String>(option) else { return Ok(None) };
+        let zxids = || self.files.iter().map(|file| file.zxid);
+        let range = || zxids().min().unwrap_or_default()..=zxids().max().unwrap_or_default();
+        when::bound(given, &Local::new(), when::now_ms(), range).map(Some).map_err(|reason| {
+            Failure::usage(format!("--{option} {}: {reason}", text::one_line(given)))
+        })
+    }
+
+    fn select(&self, at: Option<Bound>, before: Option<Bound>) -> Result<&Download, Failure> {
+        let fits = |file: &Download| match (at, before) {
+            (Some(Bound::Zxid(zxid)), _) => file.zxid == zxid,
+            (Some(Bound::Time(ms)), _) => file.second == Some(ms / 1000),
+            (None, Some(Bound::Zxid(zxid))) => file.zxid < zxid,
+            (None, Some(Bound::Time(ms))) => file.second.is_some_and(|second| second < ms / 1000),
+            (None, None) => true,
+        };
+        let Some(last) = self.files.iter().rposition(fits) else {
+            return Err(self.refusal(match at {
+                Some(_) => "No snapshot has exactly that point; --before takes an earlier one",
+                None => "No snapshot is known to be from before the requested point",
+            }));
+        };
+        let candidates = &self.files[self.files.iter().position(fits).unwrap_or(last)..=last];
+        let is_by_time = matches!(at.or(before), Some(Bound::Time(_)));
+        if !is_by_time && candidates.iter().any(|file| file.zxid > self.files[last].zxid) {
+            return Err(self.refusal("The choice is ambiguous, because the zxid has fallen"));
+        }
+        Ok(&self.files[last])
+    }
+
+    fn refusal(&self, reason: &str) -> Failure {
+        let mut message = format!("{reason}. Select a snapshot with --from FILE");
+        for file in &self.files {
+            message += &format!("\n  available: {} (zxid {})", file.path.display(), file.zxid);
+        }
+        Failure::unexpected(message)
+    }
+}
+
+fn second_of(entry: &Entry) -> Option<i64> {
+    let time = DateTime::strptime(archive::TIME_FORMAT, &entry.time).ok()?;
+    Some(Offset::UTC.to_timestamp(time).ok()?.as_second())
+}

@@ -1,0 +1,70 @@
+//! Prints a past subtree in the format of `oxkeeper cli import`.
+
+use super::{entry_of, json};
+use crate::calendar::Local;
+use crate::output;
+use clap::ArgMatches;
+use oxkeeper_cli::export;
+use oxkeeper_datadir::Failure;
+use oxkeeper_history::{Data, Export, Kind};
+use std::io::Write as _;
+
+/// Writes the znodes to standard output, and a summary and the warnings to standard error.
+pub fn print(
+    matches: &ArgMatches,
+    root: &str,
+    past: &Export,
+    warnings: impl IntoIterator<Item = String>,
+) -> Result<(), Failure> {
+    let is_only = matches.get_flag("only");
+    // The whole subtree is read even for one znode, whose counter depends on its children.
+    let nodes = past.nodes.iter().filter(|(path, _)| !is_only || *path == root);
+    let mut out = output::buffered();
+    writeln!(out, "{}", export::header(root))?;
+    let (mut count, mut left_out) = (0, 0);
+    for (path, node) in nodes.filter(|(path, _)| !export::is_left_out(root, path)) {
+        let kind = match node.kind {
+            Kind::Persistent => export::Kind::Persistent,
+            Kind::Container => export::Kind::Container,
+            Kind::Ttl(ttl_ms) => export::Kind::Ttl(ttl_ms),
+            Kind::Ephemeral(owner) if matches.get_flag("ephemerals") => {
+                export::Kind::Ephemeral(owner.0)
+            }
+            Kind::Ephemeral(_) => {
+                left_out += 1;
+                continue;
+            }
+        };
+        let exported = export::Node {
+            path: export::relative(root, path).to_owned(),
+            data: if let Data::Bytes(data) = &node.value.data { Some(data.to_vec()) } else { None },
+            acl: node.value.acl.iter().flat_map(|acl| acl.iter().map(entry_of)).collect(),
+            kind,
+            next_sequence: u32::try_from(node.next_sequence).unwrap_or(0),
+        };
+        writeln!(out, "{}", exported.line())?;
+        count += 1;
+    }
+    writeln!(out, "{}", export::end(count))?;
+    out.flush()?;
+
+    let time = past.time_ms.map_or(String::new(), |ms| format!(" ({})", Local::new().iso(ms)));
+    let mut remarks = vec![format!(
+        "Exported {count} znodes of {root} as of zxid {}{time}; skipped {left_out} ephemeral \
+         znodes.",
+        past.zxid
+    )];
+    remarks.extend(past.misfit.map(|zxid| {
+        format!(
+            "Transaction {zxid} is inconsistent with the preceding state; a log is probably \
+             missing. Compare with another server or a backup."
+        )
+    }));
+    remarks.extend(warnings);
+    for remark in remarks {
+        let line = if matches.get_flag("json") { json::remark(&remark) } else { remark };
+        // Without standard error there is no way to report anything.
+        let _ = writeln!(output::errors(), "{line}");
+    }
+    Ok(())
+}
