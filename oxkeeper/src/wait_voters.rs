@@ -19,6 +19,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait while no server is seen serving. A network policy may hide a healthy ensemble,
 /// which shrinks by itself once the kubelet has delivered the size, within 90 s.
 const UNOBSERVED_WAIT: Duration = Duration::from_secs(120);
+/// Consecutive polls that tell an outage from a leader election, during which no server serves.
+const OUTAGE_POLLS: usize = 4;
+/// The same after the ensemble was seen serving, since the shrink itself causes elections.
+const OUTAGE_POLLS_WHILE_SHRINKING: usize = 20;
 
 /// What a serving server reports.
 struct Report {
@@ -28,19 +32,41 @@ struct Report {
     wanted: Option<u32>,
 }
 
-impl Report {
+/// The result of querying one address.
+#[derive(Default)]
+struct Answer {
+    report: Option<Report>,
+    /// The server says that it is not serving. Silence says nothing: it may be a network policy.
+    is_not_serving: bool,
+}
+
+impl Answer {
     fn fetch(server: &Url, address: SocketAddr) -> Option<Self> {
         let connection =
             Connection::open(&Security::default(), &server.host, address, REQUEST_TIMEOUT).ok()?;
-        let metrics = http::get(connection, server, "/metrics", None).ok()?.text().ok()?;
-        let gauge = |name: &str| {
-            let text = metrics.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '))?;
-            Some(text.parse::<f64>().ok()? as u32).filter(|count| *count > 0)
-        };
-        let wanted = gauge("oxkeeper_wanted_voters");
-        Some(Self { address, voters: gauge("quorum_size")?, wanted })
+        let response = http::get(connection, server, "/metrics", None).ok();
+        let metrics = response.filter(|response| response.status == 200)?.text().ok()?;
+        Some(Self::parse(address, &metrics))
     }
 
+    fn parse(address: SocketAddr, metrics: &str) -> Self {
+        let gauge = |name: &str| {
+            let text = metrics.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' '))?;
+            Some(text.trim().parse::<f64>().ok()? as u32)
+        };
+        let count = |name| gauge(name).filter(|count| *count > 0);
+        let wanted = count("oxkeeper_wanted_voters");
+        // A server that is still loading its data has only the metrics of its process.
+        let is_loading = !metrics.is_empty()
+            && metrics.lines().all(|line| line.starts_with('#') || line.starts_with("process_"));
+        Self {
+            report: count("quorum_size").map(|voters| Report { address, voters, wanted }),
+            is_not_serving: is_loading || gauge("oxkeeper_serving") == Some(0),
+        }
+    }
+}
+
+impl Report {
     fn line(&self) -> String {
         let wanted = self.wanted.map_or("none".to_owned(), |count| count.to_string());
         format!("\n  {}: {} voters, size file: {wanted}", self.address, self.voters)
@@ -56,11 +82,23 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let max: u32 = *matches.get_one("max").expect("required");
     let timeout = Duration::from_millis(*matches.get_one("timeout").expect("it has a default"));
     let started = Instant::now();
-    // Empty until a server has been seen serving. After that, an outage no longer ends the wait.
+    // Empty until a server has been seen serving. After that, silence no longer ends the wait.
     let mut last_status = String::new();
+    let mut outage_polls = 0;
     loop {
-        let reports = poll(&servers);
-        if reports.is_empty() {
+        let answers = poll(&servers);
+        let is_down = answers.iter().all(|answer| answer.is_not_serving);
+        outage_polls = if is_down { outage_polls + 1 } else { 0 };
+        let mut reports: Vec<_> = answers.into_iter().filter_map(|answer| answer.report).collect();
+        reports.sort_by_key(|report| report.address);
+        if is_down {
+            let needed =
+                if last_status.is_empty() { OUTAGE_POLLS } else { OUTAGE_POLLS_WHILE_SHRINKING };
+            if outage_polls >= needed {
+                say!("Not waiting: every server answers that it is not serving");
+                return Ok(0);
+            }
+        } else if reports.is_empty() {
             if last_status.is_empty() && started.elapsed() >= UNOBSERVED_WAIT.min(timeout) {
                 say!("Continuing without confirmation: no server is reachable and serving");
                 return Ok(0);
@@ -92,16 +130,22 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 /// Queries every address of every name in parallel. A headless Service has one for each pod.
-fn poll(servers: &[Url]) -> Vec<Report> {
-    let mut reports: Vec<Report> = thread::scope(|scope| {
+fn poll(servers: &[Url]) -> Vec<Answer> {
+    thread::scope(|scope| {
+        let mut answers = Vec::new();
         let mut requests = Vec::new();
         for server in servers {
-            for address in (&*server.host, server.port).to_socket_addrs().into_iter().flatten() {
-                requests.push(scope.spawn(move || Report::fetch(server, address)));
+            let Ok(addresses) = (&*server.host, server.port).to_socket_addrs() else {
+                answers.push(Answer::default());
+                continue;
+            };
+            for address in addresses {
+                requests.push(scope.spawn(move || Answer::fetch(server, address)));
             }
         }
-        requests.into_iter().filter_map(|request| request.join().expect("no panic")).collect()
-    });
-    reports.sort_by_key(|report| report.address);
-    reports
+        for request in requests {
+            answers.push(request.join().expect("no panic").unwrap_or_default());
+        }
+        answers
+    })
 }

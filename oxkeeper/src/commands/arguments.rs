@@ -152,8 +152,12 @@ pub(super) fn history(command: Command) -> Command {
                 .conflicts_with_all(["from", "log-dir"]),
         )
         .arg(
-            path_option("from", "DIR", "A dataDir or backup directory, instead of --config")
-                .required_unless_present("config"),
+            path_option(
+                "from",
+                "PATH",
+                "A dataDir or backup directory; with --export also a snapshot file",
+            )
+            .required_unless_present("config"),
         )
         .arg(
             path_option("log-dir", "DIR", "The dataLogDir of --from, if it is separate")
@@ -339,7 +343,9 @@ pub(super) fn backup(command: Command) -> Command {
              point since its oldest snapshot. If the server is restored, the previous history \
              moves to `earlier-1`, `earlier-2` and so on.\n\nWith --server, one snapshot is \
              downloaded, verified and saved as snapshot-TIME-ZXID.snap. This needs all \
-             permissions on /. A failed download leaves older backups unchanged.",
+             permissions on /. A failed download leaves older backups unchanged. If the zxid has \
+             fallen, the snapshot is saved, --retain no longer applies to the earlier ones, and \
+             the exit code is 3.",
         )
 }
 
@@ -514,8 +520,8 @@ pub(super) fn wait_voters(command: Command) -> Command {
         .after_help(
             "Run it after lowering the number in oxkeeper.ensembleSizeFile, and before stopping \
              the surplus servers. The exit code is 1 if they still vote after the timeout. It is 0 \
-             at once if the servers have no size file, and after two minutes or the timeout if no \
-             serving server can be reached.",
+             at once if the servers have no size file or all answer that they are not serving, and \
+             after two minutes or the timeout if no serving server can be reached.",
         )
 }
 
