@@ -1,8 +1,8 @@
 //! `backup --server`, the restore of its files, and `wait-voters`. Mock servers inject the faults.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -12,7 +12,7 @@ use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::RealDisk;
 use oxkeeper_store::names::Compression;
-use oxkeeper_store::snapshot::{SnapshotWriter, decode_snapshot_framing};
+use oxkeeper_store::snapshot::{SnapshotEncoder, SnapshotWriter, decode_snapshot_framing};
 use oxkeeper_testkit::ports::free_port;
 use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_until};
 use tempfile::TempDir;
@@ -171,25 +171,130 @@ fn a_fuzzy_snapshot_needs_consent() {
         let server = mock_admin(&[response("200 OK", &fuzzy)]);
         sandbox.expect(&format!("backup --server {server} --to other {flag}"), code, "is fuzzy");
     }
+    sandbox.expect("history --from other --export /kept", 0, "is fuzzy");
     sandbox.expect("restore --from other --to new", 1, "--ignore-digests");
     sandbox.expect("restore --from other --to new --ignore-digests", 0, "is a fuzzy snapshot");
 }
 
+/// The name of a download from the start of a year.
+fn name(year: u32, zxid: i64) -> String {
+    format!("snapshot-{year}0101T000000Z-{zxid:#x}.snap")
+}
+
+/// Returns the same state under another zxid.
+fn with_zxid(snapshot: &[u8], zxid: i64) -> Vec<u8> {
+    let mut framing = decode_snapshot_framing(snapshot).unwrap();
+    framing.end.last_zxid = Some(Zxid(zxid));
+    let mut encoder = SnapshotEncoder::new(Vec::new(), Compression::None).unwrap();
+    encoder.write_all(&snapshot[framing.body]).unwrap();
+    encoder.finish(framing.end).unwrap()
+}
+
 #[test]
-fn retention_keeps_the_new_snapshot_higher_zxids_and_foreign_files() {
+fn retention_keeps_the_new_snapshot_and_foreign_files() {
     let sandbox = Sandbox::new();
     let server = mock_admin(&[response("200 OK", &sandbox.save(""))]);
-    let name = |year, zxid| format!("snapshot-{year}0101T000000Z-0x{zxid}.snap");
-    let old = [name(2001, 9), name(2997, 1), name(2998, 1), name(2999, 2)];
+    let old = [name(2997, 1), name(2998, 1), name(2999, 2)];
     let foreign = sandbox.path("backup/snapshot-mine-0x1.snap");
     for file in old.iter().map(|name| sandbox.path("backup").join(name)).chain([foreign.clone()]) {
         fs::write(file, "").unwrap();
     }
-    sandbox.expect(&format!("backup --server {server} --to backup --retain 3"), 0, &old[0]);
+    sandbox.expect(&format!("backup --server {server} --to backup --retain 3"), 0, "Saved");
     let mut left = sandbox.saved();
-    assert!(left.remove(1).ends_with("-0x3.snap") && foreign.exists());
-    assert_eq!(left, [&*old[0], &old[2], &old[3]]);
-    sandbox.expect("restore --from backup --check", 1, "higher zxid");
+    assert!(left.remove(0).ends_with("-0x3.snap") && foreign.exists());
+    assert_eq!(left, old[1..]);
+}
+
+#[test]
+fn each_fall_of_the_zxid_fails_one_run_and_exempts_the_earlier_snapshots() {
+    const EPOCH: i64 = 1 << 32;
+    let good = Sandbox::new().save("");
+    // What 0.3.0 has saved, the downloads, those that fail, and what is left.
+    let cases: [[&[i64]; 4]; 4] = [
+        [&[4, 9], &[5, 10, 11, 12, 13], &[5], &[4, 9, 11, 12, 13]],
+        [&[9], &[6, 7, 3, 10, 11, 12], &[6, 3], &[9, 6, 7, 10, 11, 12]],
+        [&[9, 3, 4], &[10, 11, 12], &[10], &[9, 10, 11, 12]],
+        [&[EPOCH], &[3], &[], &[EPOCH, 3]],
+    ];
+    for [old, downloads, failing, left] in cases {
+        let sandbox = Sandbox::new();
+        let directory = sandbox.path("backup");
+        fs::create_dir(&directory).unwrap();
+        for (year, zxid) in (2001..).zip(old) {
+            fs::write(directory.join(name(year, *zxid)), with_zxid(&good, *zxid)).unwrap();
+        }
+        for zxid in downloads {
+            let server = mock_admin(&[response("200 OK", &with_zxid(&good, *zxid))]);
+            let code = if failing.contains(zxid) { 3 } else { 0 };
+            sandbox.expect(
+                &format!("backup --server {server} --to backup --retain 3"),
+                code,
+                "Saved",
+            );
+            if *zxid == 5 {
+                sandbox.expect("restore --from backup --check", 1, "higher zxid");
+                sandbox.expect("history --from backup --export --before 0x8 /", 1, "ambiguous");
+            }
+        }
+        let saved = archive::list(&directory).unwrap();
+        assert_eq!(Vec::from_iter(saved.iter().map(|entry| entry.zxid.0)), left);
+        if !failing.is_empty() {
+            sandbox.expect("restore --from backup --check", 0, "The zxid fell after");
+        }
+    }
+}
+
+#[test]
+fn history_exports_from_downloads() {
+    let sandbox = Sandbox::new();
+    let good = sandbox.save("");
+    fs::write(sandbox.path("snapshot.20261229"), &good).unwrap();
+    fs::write(sandbox.path("truncated"), &good[..good.len() - 21]).unwrap();
+    fs::create_dir(sandbox.path("old")).unwrap();
+    for (year, zxid) in [(2001, 3), (2003, 9)] {
+        fs::write(sandbox.path("old").join(name(year, zxid)), with_zxid(&good, zxid)).unwrap();
+    }
+    for (source, code, part) in [
+        ("old", 0, "1 znodes of /kept as of zxid 0x9"),
+        ("old --at 0x3", 0, "as of zxid 0x3"),
+        ("old --at 2001-01-01T00:00:00Z", 0, "as of zxid 0x3"),
+        ("old --at 0x5", 1, "available: old/snapshot-2001"),
+        ("old --before 0x9", 0, "0x3.snap, the newest snapshot before"),
+        ("old --before 2003-01-01T00:00:00.5Z", 0, "as of zxid 0x3"),
+        ("old --before 0x3", 1, "No snapshot"),
+        ("snapshot.20261229", 0, "as of zxid 0x3;"),
+        ("snapshot.20261229 --before now", 1, "No snapshot"),
+        ("truncated", 1, "no last zxid"),
+    ] {
+        sandbox.expect(&format!("history --from {source} --export /kept"), code, part);
+    }
+    sandbox.expect("history --from old /kept", 2, "only --export");
+    sandbox.expect("restore --from snapshot.20261229 --check", 0, "zxid 0x3:");
+}
+
+#[test]
+fn only_a_plain_request_leaves_a_snapshot_on_the_server() {
+    let sandbox = Sandbox::new();
+    let options = "admin.rateLimiterIntervalInMS=0\nsnapshot.compression.method=snappy";
+    let (_server, client, admin) = sandbox.start("source", options);
+    client.create("/a", Some(&[7; 200_000]), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    let download = |query: &str| {
+        let mut stream = TcpStream::connect(&admin).unwrap();
+        write!(stream, "GET /commands/snapshot{query} HTTP/1.0\r\nAuthorization: ip\r\n\r\n")
+            .unwrap();
+        let mut bytes = Vec::new();
+        stream.read_to_end(&mut bytes).unwrap();
+        bytes.split_off(bytes.windows(4).position(|it| it == b"\r\n\r\n").unwrap() + 4)
+    };
+    sandbox.expect(&format!("backup --server {admin} --to backup"), 0, "zxid 0x2");
+    let saved = fs::read(sandbox.path("backup").join(&sandbox.saved()[0])).unwrap();
+    // More than may run at once, so each must have released its permit.
+    for _ in 0..5 {
+        assert!(download("?persist=false") == saved);
+    }
+    let file = sandbox.path("source/version-2/snapshot.2.snappy");
+    assert!(!file.exists());
+    assert!(download("") == saved && fs::read(file).unwrap() == saved);
 }
 
 #[test]
@@ -220,15 +325,35 @@ fn wait_voters_waits_only_for_a_shrink_that_can_happen() {
     for (polls, timeout, code, part) in [
         (&[(3, 3)][..], "1", 0, "has at most 3"),
         (&[(5, 0)], "1", 0, "leave when they stop"),
-        (&[(0, 5)], "1", 0, "no server is reachable"),
+        (&[], "1", 0, "no server is reachable"),
         (&[(5, 5), (0, 3), (3, 3)], "1m", 0, "has at most 3"),
-        (&[(5, 3)], "1", 1, "5 voters, size file: 3"),
+        (&[(0, 3), (5, 3)], "1", 1, "5 voters, size file: 3"),
     ] {
         let page = |(voters, wanted): &(u8, u8)| {
-            let text = format!("quorum_size {voters}.0\noxkeeper_wanted_voters {wanted}\n");
+            let serving = voters.min(&1);
+            let text = format!(
+                "quorum_size {voters}.0\noxkeeper_wanted_voters {wanted}\n\
+                 oxkeeper_serving {serving}\n"
+            );
             response("200 OK", text.as_bytes())
         };
         let server = mock(polls.iter().map(page).collect());
         sandbox.expect(&format!("wait-voters --max 3 --timeout {timeout} {server}"), code, part);
+    }
+}
+
+#[test]
+fn wait_voters_continues_if_every_server_answers_that_it_is_not_serving() {
+    let sandbox = Sandbox::new();
+    let server = |status, page: &str| mock(vec![response(status, page.as_bytes()); 4]);
+    let down = "oxkeeper_serving 0.0\n";
+    for (other, part) in [
+        (server("200 OK", "process_open_fds 9.0\n"), "every server answers"),
+        (server("200 OK", "oxkeeper_serving 1.0\n"), "without confirmation"),
+        (server("503 Service Unavailable", down), "without confirmation"),
+        (mock(Vec::new()), "without confirmation"),
+    ] {
+        let line = format!("wait-voters --max 3 --timeout 1 {} {other}", server("200 OK", down));
+        sandbox.expect(&line, 0, part);
     }
 }
