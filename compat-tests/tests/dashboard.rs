@@ -11,8 +11,8 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_testkit::ChildGuard;
 
-/// What Prometheus itself makes.
-const OF_PROMETHEUS: &[&str] = &["up", "ALERTS"];
+/// What Prometheus itself and its exporters make.
+const OF_PROMETHEUS: &[&str] = &["up", "ALERTS", "kube_job_failed", "node_systemd_unit_state"];
 const OPERATORS: &[&str] = &["and", "or", "unless", "bool"];
 /// What a list of labels follows.
 const GROUPINGS: &[&str] = &["by", "without", "on", "ignoring", "group_left", "group_right"];

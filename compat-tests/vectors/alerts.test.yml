@@ -6,6 +6,8 @@ tests:
   - interval: 30s
     name: a sick ensemble
     input_series:
+      - { series: 'kube_job_failed{job_name="zk-backup-1", condition="true"}', values: "1x40" }
+      - { series: 'node_systemd_unit_state{name="oxkeeper-backup.service", state="failed"}', values: "1x40" }
       - { series: 'up{job="zookeeper", instance="a"}', values: "1x40" }
       - { series: 'up{job="zookeeper", instance="b"}', values: "1x40" }
       - { series: 'up{job="zookeeper", instance="c"}', values: "0x40" }
@@ -74,9 +76,12 @@ tests:
           - { labels: '{alertname="ZooKeeperCounterNearEnd"}', value: 2 }
           - { labels: '{alertname="ZooKeeperDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="ZooKeeperFinding"}', value: 2 }
+          - { labels: '{alertname="ZooKeeperBackupFailed"}', value: 2 }
   - interval: 30s
     name: a healthy ensemble
     input_series:
+      - { series: 'kube_job_failed{job_name="zk-backup-1", condition="true"}', values: "0x40" }
+      - { series: 'node_systemd_unit_state{name="oxkeeper-backup.service", state="failed"}', values: "0x40" }
       - { series: 'up{job="zookeeper", instance="a"}', values: "1x40" }
       - { series: 'up{job="zookeeper", instance="b"}', values: "1x40" }
       - { series: 'oxkeeper_serving{job="zookeeper", instance="a"}', values: "1x40" }

@@ -109,3 +109,8 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }
+      # A server cannot see a backup fail, so this asks kube-state-metrics or node_exporter's systemd collector. Adapt the names to yours.
+      - alert: ZooKeeperBackupFailed
+        expr: kube_job_failed{job_name=~"(zk|zookeeper|oxkeeper)-backup-[0-9]+", condition="true"} == 1 or node_systemd_unit_state{name="oxkeeper-backup.service", state="failed"} == 1
+        labels: { severity: warning }
+        annotations: { summary: "The backup {{ or $labels.job_name $labels.name }} has failed. Read its log: if the zxid has fallen, the ensemble may have lost data" }

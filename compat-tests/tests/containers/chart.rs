@@ -186,6 +186,18 @@ pod: {imagePullSecrets: [{name: registry}], containers: [{name: sidecar}]}
     }
 }
 
+#[test]
+#[ignore = "needs helm"]
+fn helm_never_retries_a_backup_that_reports_a_fallen_zxid() {
+    let values = "backup: {enabled: true, existingClaim: backups}";
+    for (version, retries, fatal) in [("1.25.0", 0, Value::Null), ("1.26.0", 2, json!([3]))] {
+        let manifests = Manifests::render(values, &["--kube-version", version]);
+        let job = &manifests.object("CronJob")["spec"]["jobTemplate"]["spec"];
+        assert_eq!(job["backoffLimit"], retries);
+        assert_eq!(job["podFailurePolicy"]["rules"][0]["onExitCodes"]["values"], fatal);
+    }
+}
+
 /// As a subchart, and with the defaults of 0.1.0 in place of its own, as `--reuse-values` has it.
 #[test]
 #[ignore = "needs helm"]
@@ -238,6 +250,10 @@ fn helm_monitors_one_ensemble_apart_from_another() {
         if namespace == "well" {
             add("leader_uptime", 0, 1);
         }
+        let job = if namespace == "sick" { "oxkeeper-backup-1" } else { "zk-backup-1" };
+        let job = format!("namespace={namespace:?},job_name={job:?},condition=\"true\"");
+        series
+            .push(json!({"series": format!("kube_job_failed{{{labels}{job}}}"), "values": "1x9"}));
         let files = manifests.object("ConfigMap")["data"].as_object().expect("files");
         let (file, dashboard) = files.iter().next().expect("a file");
         let dashboard: Value = serde_json::from_str(text(dashboard)).expect("JSON");
@@ -252,10 +268,11 @@ fn helm_monitors_one_ensemble_apart_from_another() {
         dashboards.push([json!(file), dashboard["uid"].clone(), dashboard["title"].clone()]);
     }
     assert!(dashboards[0].iter().zip(&dashboards[1]).all(|(one, other)| one != other));
-    let firing = ["ZooKeeperMemberDown", "ZooKeeperNoLeader"].map(|alert| {
-        let labels = format!("{{alertname=\"{alert}\",ensemble=\"sick/oxkeeper\"}}");
-        json!({"labels": labels, "value": 1})
-    });
+    let firing =
+        ["ZooKeeperBackupFailed", "ZooKeeperMemberDown", "ZooKeeperNoLeader"].map(|alert| {
+            let labels = format!("{{alertname=\"{alert}\",ensemble=\"sick/oxkeeper\"}}");
+            json!({"labels": labels, "value": 1})
+        });
     let query = "count by (alertname, ensemble) (ALERTS{alertstate=\"firing\"})";
     let expectation = json!({"expr": query, "eval_time": "5m", "exp_samples": firing});
     let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": [expectation]});

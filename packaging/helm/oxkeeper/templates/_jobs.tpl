@@ -19,6 +19,13 @@ hooks will run in order. Only when Helm talks to a cluster does `lookup` return 
 {{- if eq (get (include "oxkeeper.options" . | fromJson) "oxkeeper.ensembleSizeFile") "/ensemble/size" }}true{{ end -}}
 {{- end }}
 
+{{- /* The name of a CronJob has at most 52 characters. */ -}}
+{{- define "oxkeeper.backupName" -}}
+{{- $name := include "oxkeeper.name" . -}}
+{{- if gt (len $name) 45 }}{{ $name = print (trunc 37 $name) (sha256sum $name | trunc 8) }}{{ end -}}
+{{ $name }}-backup
+{{- end }}
+
 {{- /* The fields that these containers share. */ -}}
 {{- define "oxkeeper.tool" -}}
 {{- if eq (include "oxkeeper.isRecentImage" .) "false" }}{{ fail "backup and restore need image.tag 0.3.0 or later" }}{{ end -}}

@@ -2,11 +2,13 @@
 {{- /* Each release watches only its own members. Otherwise every alert would fire once for each release. */}}
 {{- $job := "job=\"zookeeper\"" }}
 {{- $own := printf "%s, ensemble=%q" $job (include "oxkeeper.ensemble" .) }}
+{{- $backups := printf "kube_job_failed{namespace=%q, job_name=~\"%s-[0-9]+\", condition=\"true\"} == 1" .Release.Namespace (include "oxkeeper.backupName" .) }}
+{{- $rules := .Files.Get "files/zookeeper.rules.yml" | replace $job $own }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "oxkeeper.name" . | toYaml }}
   {{- include "oxkeeper.prometheusMetadata" . | nindent 2 }}
 spec:
-  {{- .Files.Get "files/zookeeper.rules.yml" | replace $job $own | nindent 2 }}
+  {{- regexReplaceAllLiteral "kube_job_failed.*" $rules $backups | nindent 2 }}
 {{- end }}

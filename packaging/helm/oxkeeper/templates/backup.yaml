@@ -77,10 +77,7 @@ volumes:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  {{- /* The name of a CronJob has at most 52 characters. */}}
-  {{- $name := include "oxkeeper.name" . }}
-  {{- if gt (len $name) 45 }}{{ $name = print (trunc 37 $name) (sha256sum $name | trunc 8) }}{{ end }}
-  name: {{ $name }}-backup
+  name: {{ include "oxkeeper.backupName" . }}
   {{- include "oxkeeper.metadata" (dict "root" . "job" "backup") | nindent 2 }}
 spec:
   schedule: {{ .Values.backup.schedule | default "0 * * * *" | quote }}
@@ -93,7 +90,17 @@ spec:
     metadata:
       {{- include "oxkeeper.metadata" (dict "root" . "job" "backup") | nindent 6 }}
     spec:
+      {{- /* Exit code 3 reports a fallen zxid once. A retry would succeed and hide it. */}}
+      {{- $restart := ((.Values.jobs).pod).restartPolicy | default "Never" }}
+      {{- if and (semverCompare ">=1.26-0" .Capabilities.KubeVersion.Version) (eq $restart "Never") }}
       backoffLimit: 2
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: { containerName: backup, operator: In, values: [3] }
+      {{- else }}
+      backoffLimit: 0
+      {{- end }}
       {{- /* A stuck Job would block all later ones. */}}
       activeDeadlineSeconds: {{ mul (.Values.backup.timeoutSeconds | default 600) (int .Values.members) | add 300 }}
       template:
