@@ -68,7 +68,7 @@ fn count(server: &Server, names: &[&str]) -> Vec<usize> {
 }
 
 #[test]
-fn the_manual_restores_one_server() {
+fn the_manual_restores_a_standalone_server() {
     let directory = TemporaryDirectory::new();
     let backup = directory.path.join("backup");
     let logs = directory.path.join("logs");
@@ -78,7 +78,7 @@ fn the_manual_restores_one_server() {
     let point = write(&server, "kept", 20);
     write(&server, "lost", 30);
     run_command(&ship, &server.configuration(), &backup, 0);
-    for command in commands("Restore one server") {
+    for command in commands("Restore a standalone server") {
         match command.as_str() {
             "systemctl stop oxkeeper" => drop(server.terminate()),
             "systemctl start oxkeeper" => server.restart(),

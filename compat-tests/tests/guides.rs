@@ -30,7 +30,10 @@ fn the_backup_guide_restores_an_earlier_state() {
 
 #[test]
 fn the_undelete_runbook_restores_only_the_subtree() {
-    let setup = format!("{SERVICE}oxkeeper cli deleteall /app\noxkeeper cli create /later");
+    let setup = format!(
+        "{SERVICE}oxkeeper backup --server localhost --to snapshots\n\
+         oxkeeper cli deleteall /app\noxkeeper cli create /later"
+    );
     let check = "oxkeeper cli ls -R /\noxkeeper cli get /app/config";
     let state = follow("docs/runbooks/undelete.md", &setup, check);
     for expected in ["/app/workers", "/later", "version-35"] {

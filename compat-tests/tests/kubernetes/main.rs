@@ -17,5 +17,6 @@ mod volumes;
 mod backup;
 mod kerberos;
 mod restart;
+mod rollback;
 mod scale;
 mod upgrade;
