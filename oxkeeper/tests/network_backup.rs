@@ -298,6 +298,29 @@ fn only_a_plain_request_leaves_a_snapshot_on_the_server() {
 }
 
 #[test]
+fn a_restore_aborts_a_stalled_download() {
+    let sandbox = Sandbox::new();
+    let small = sandbox.save("");
+    let (_server, client, admin) = sandbox.start("large", "forceSync=no");
+    // More than the sockets buffer.
+    let data = vec![0; 1_000_000];
+    for number in 0..24 {
+        let path = format!("/{number}");
+        client.create(&path, Some(&data), &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+    }
+    let connect = || TcpStream::connect(&admin).unwrap();
+    let path = "/commands/snapshot?persist=false";
+    let mut stalled = oxkeeper_cli::http::get(connect(), &admin, path, Some("ip")).unwrap();
+    let mut restore = connect();
+    let head = "POST /commands/restore HTTP/1.0\r\nAuthorization: ip\r\nContent-Length";
+    write!(restore, "{head}: {}\r\n\r\n", small.len()).unwrap();
+    restore.write_all(&small).unwrap();
+    assert!(std::io::read_to_string(restore).unwrap().contains("last_zxid"));
+    let error = stalled.read_to_end(&mut Vec::new()).unwrap_err();
+    assert_eq!(error.to_string(), "the response is truncated");
+}
+
+#[test]
 fn credentials_come_from_a_file() {
     let sandbox = Sandbox::new();
     let digest = sandbox.command("digest backup:secret").output().unwrap().stdout;
