@@ -120,6 +120,8 @@ pub enum Kind {
 pub enum Ending {
     /// Its client has closed it.
     Closed,
+    /// A resumed connection has closed it: that of its client, or that of `endsession`.
+    ClosedAfterResume,
     /// Its client was silent for the timeout.
     Expired,
     /// This operator has ended it. The name may be empty.
@@ -130,7 +132,7 @@ impl Ending {
     /// Returns a word for it.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Closed => "closed",
+            Self::Closed | Self::ClosedAfterResume => "closed",
             Self::Expired => "expired",
             Self::Operator(_) => "operator",
         }

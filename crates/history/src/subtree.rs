@@ -381,9 +381,13 @@ pub(crate) fn refusal(txn: &Txn<'_>) -> Option<ErrorCode> {
 }
 
 /// Returns why a session has ended, as far as its last transaction tells. A request of a client has
-/// a cxid, and an expiry is no request.
+/// a cxid, and an expiry is no request. Members assign negative cxids on a resumed connection.
 pub(crate) fn ending(header: &TxnHeader) -> Ending {
-    if header.cxid == 0 { Ending::Expired } else { Ending::Closed }
+    match header.cxid {
+        0 => Ending::Expired,
+        1.. => Ending::Closed,
+        ..0 => Ending::ClosedAfterResume,
+    }
 }
 
 fn acl_of(records: &[Acl<'_>]) -> oxkeeper_proto::AclList {

@@ -257,6 +257,7 @@ fn identities(client: &Client) -> Option<String> {
 fn ending(how: &Ending) -> String {
     match how {
         Ending::Closed => "closed by its client".to_owned(),
+        Ending::ClosedAfterResume => "closed by a reconnected client or an operator".to_owned(),
         Ending::Expired => "expired: no heartbeat within the session timeout".to_owned(),
         Ending::Operator(name) if name.is_empty() => "closed by an operator".to_owned(),
         Ending::Operator(name) => format!("closed by operator {name}"),
@@ -265,7 +266,7 @@ fn ending(how: &Ending) -> String {
 
 fn short_ending(how: &Ending) -> &'static str {
     match how {
-        Ending::Closed => "was closed",
+        Ending::Closed | Ending::ClosedAfterResume => "was closed",
         Ending::Expired => "expired",
         Ending::Operator(_) => "was closed by an operator",
     }

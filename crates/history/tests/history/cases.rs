@@ -256,4 +256,9 @@ fn a_session_has_its_clients_refusals_and_end() {
     let expected = [first, Ok((create, Some(1))), second].into_iter().chain(later);
     assert_eq!(story(&server, 1, true), Vec::from_iter(expected));
     assert_eq!(story(&server, 1, false), without_notes);
+
+    // Only the member that received `endsession` has a note.
+    server.replace_session(i32::MIN + 1, true);
+    let unattributed = Action::End(Ending::ClosedAfterResume);
+    assert_eq!(story(&server, 3, true).pop(), Some(Ok((unattributed, None))));
 }
