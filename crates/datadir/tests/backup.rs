@@ -9,11 +9,13 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn, encode};
 use oxkeeper_proto::{Milestone, Zxid};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd};
+use oxkeeper_store::store::integrity::{RepairedServer, TreeState, repair};
 use oxkeeper_store::{Directories, LogOptions, OpenOptions, RealDisk, Store, TxnLog};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Prints times as numbers.
 struct Numbers;
@@ -33,7 +35,7 @@ impl Calendar for Numbers {
 /// The files of a running server. Its clock shows 1000 times the number of transactions, plus an
 /// error.
 struct Server {
-    store: Store,
+    store: Arc<Mutex<Store>>,
     log: TxnLog,
     tree: Tree,
     made: i64,
@@ -60,7 +62,7 @@ impl Server {
         let options = LogOptions { pre_alloc_bytes: 0, reserve_bytes: 0, ..LogOptions::default() };
         let mut server = Self {
             log: opened.store.txn_log(options).unwrap(),
-            store: opened.store,
+            store: Arc::new(Mutex::new(opened.store)),
             tree,
             made,
             clock_error_ms: 0,
@@ -96,15 +98,19 @@ impl Server {
     fn snapshot(&mut self) {
         let zxid = self.tree.last_zxid();
         let mut view = self.tree.begin_view();
-        let mut writer = self.store.snapshot_writer(zxid, Compression::None).unwrap();
+        let mut writer = self.store().snapshot_writer(zxid, Compression::None).unwrap();
         let mut bytes = Vec::new();
         while !view.next_chunk(&self.tree, &mut bytes, 1 << 20) {}
         writer.write_all(&bytes).unwrap();
         let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest: self.tree.digest() };
         let file = writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) });
-        self.store.note_verified(&file.unwrap());
+        self.store().note_verified(&file.unwrap());
         drop(self.tree.end_view(view));
         self.log.roll().unwrap();
+    }
+
+    fn store(&self) -> MutexGuard<'_, Store> {
+        self.store.lock().unwrap()
     }
 
     fn nodes(&self) -> usize {
@@ -198,7 +204,7 @@ fn a_backup_follows_a_restore_in_place() {
     let mut server = Server::start(&data, 0);
     server.create(50);
     server.snapshot();
-    let old = server.store.newest_snapshot().unwrap().unwrap().0;
+    let old = server.store().newest_snapshot().unwrap().unwrap().0;
     server.create(250);
     back_up(&data, &backup);
     let before = server.nodes();
@@ -293,7 +299,7 @@ fn a_purge_while_the_backup_is_stopped_starts_no_new_history() {
         server.create(10);
         server.snapshot();
     }
-    server.store.purge(3).unwrap();
+    server.store().purge(3).unwrap();
     let pass = back_up(&data, &backup);
     assert_eq!((pass.notes.len(), pass.through), (1, Some(Zxid(75))), "{pass:?}");
     assert!(pass.notes[0].contains("gap between zxid 0xf and 0x2e"), "{pass:?}");
@@ -522,7 +528,7 @@ fn compressed_snapshots_are_detected_by_content() {
         let data = Directories::one(scratch.path().join("data"));
         let mut server = Server::start(&data, 0);
         server.create(9);
-        let mut writer = server.store.snapshot_writer(Zxid(9), compression).unwrap();
+        let mut writer = server.store().snapshot_writer(Zxid(9), compression).unwrap();
         let mut view = server.tree.begin_view();
         let mut bytes = Vec::new();
         while !view.next_chunk(&server.tree, &mut bytes, 1 << 20) {}
@@ -536,6 +542,29 @@ fn compressed_snapshots_are_detected_by_content() {
             build(&scratch.path().join("given"), Point::End).unwrap().tree.node_count(),
             server.nodes()
         );
+    }
+}
+
+/// A server that pauses in the middle of its repair.
+struct Repaired<'a> {
+    server: &'a mut Server,
+    before_snapshot: &'a mut dyn FnMut(),
+}
+
+impl RepairedServer for Repaired<'_> {
+    fn hold_writes(&mut self, _: bool) {}
+    fn record_committed(&mut self) {}
+    fn roll_log(&mut self) -> io::Result<()> {
+        self.server.log.roll().unwrap();
+        Ok(())
+    }
+    fn settle(&mut self) -> io::Result<TreeState> {
+        Ok(TreeState::Serving(self.server.tree.last_zxid()))
+    }
+    fn take_snapshot(&mut self, _: TreeState) -> io::Result<()> {
+        (self.before_snapshot)();
+        self.server.snapshot();
+        Ok(())
     }
 }
 
@@ -565,11 +594,9 @@ fn logs_that_a_running_server_loses_stay_in_the_backup() {
 
         lose(&data.logs());
         assert_reaches(20);
-        server.store.reclaim_directories().unwrap();
-        assert_reaches(20);
-        let damage = server.store.check().unwrap();
-        server.snapshot();
-        server.store.finish_repair(&damage).unwrap();
+        let store = server.store.clone();
+        let before_snapshot = &mut || assert_reaches(20);
+        repair(&store, &mut Repaired { server: &mut server, before_snapshot }).unwrap();
         assert_reaches(20);
         drop(running);
         assert_eq!(back_up(&data, &backup).through, Some(Zxid(20)), "{case}");
