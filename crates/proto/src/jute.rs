@@ -2,6 +2,7 @@
 //! length.
 
 use crate::java_string;
+use byteorder::{BigEndian, ByteOrder as _};
 use std::borrow::Cow;
 
 /// Why bytes cannot be decoded.
@@ -115,7 +116,7 @@ impl<'a> Reader<'a> {
     /// Fewer bytes are left.
     #[inline(always)]
     pub fn int(&mut self) -> Result<i32, JuteError> {
-        Ok(i32::from_be_bytes(self.array()?))
+        Ok(BigEndian::read_i32(&self.array::<4>()?))
     }
 
     /// Decodes a number of eight bytes.
@@ -124,7 +125,7 @@ impl<'a> Reader<'a> {
     /// Fewer bytes are left.
     #[inline]
     pub fn long(&mut self) -> Result<i64, JuteError> {
-        Ok(i64::from_be_bytes(self.array()?))
+        Ok(BigEndian::read_i64(&self.array::<8>()?))
     }
 
     /// Decodes a length and as many bytes. A length of -1 stands for null.
@@ -196,12 +197,16 @@ impl Write for Vec<u8> {
 
     #[inline]
     fn int(&mut self, value: i32) {
-        self.extend_from_slice(&value.to_be_bytes());
+        let mut bytes = [0; 4];
+        BigEndian::write_i32(&mut bytes, value);
+        self.extend_from_slice(&bytes);
     }
 
     #[inline]
     fn long(&mut self, value: i64) {
-        self.extend_from_slice(&value.to_be_bytes());
+        let mut bytes = [0; 8];
+        BigEndian::write_i64(&mut bytes, value);
+        self.extend_from_slice(&bytes);
     }
 
     #[inline]
