@@ -89,6 +89,8 @@ pub struct Scenario {
     /// Whether a leader is killed in half of the cases in which a member has just installed its
     /// snapshot. The next leader may have the log that this one lacked.
     pub kills_snapshot_senders: bool,
+    /// Every change of files is a deletion under a running member.
+    pub deletes_live_files: bool,
     /// Whether members are reloaded.
     pub reloads: bool,
     /// Whether members run under memory pressure and rate limits, with varying numbers of reactors.
@@ -107,6 +109,7 @@ impl Scenario {
             clients: CLIENTS,
             is_first: false,
             kills_snapshot_senders,
+            deletes_live_files: false,
             reloads: reloads::has_reloads(seed),
             strain: crate::strain::applies_to(seed),
         }

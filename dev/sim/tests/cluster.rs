@@ -5,7 +5,7 @@
 //! `OXKEEPER_SEEDS` their number in the long run. A failure names its seed;
 //! `oxkeeper-sim --from SEED --seeds 1` repeats and shrinks it.
 
-use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport};
+use oxkeeper_sim::{Cluster, ClusterFaults, ClusterReport, FaultKind, Scenario};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,8 +22,6 @@ const FLOORS: &[(&str, usize)] = &[
     ("SNAP", 4),
     ("NEWLEADER", 200),
     ("after a cut", 6),
-    ("repair", 2),
-    ("after a repair", 2),
     ("rename acceptedEpoch", 60),
     ("rename currentEpoch", 30),
     ("rename currentEpoch.tmp", 6),
@@ -75,6 +73,24 @@ fn without_faults_everything_is_answered() {
 #[test]
 fn a_few_seeds_violate_nothing() {
     seeds(number("OXKEEPER_SEED").unwrap_or(1), FEW_SEEDS, None);
+}
+
+#[test]
+fn power_cuts_during_and_after_repairs_lose_nothing() {
+    let mut faults = ClusterFaults::default();
+    faults.0[FaultKind::Files as usize] = 15;
+    faults.0[FaultKind::PowerCut as usize] = 700;
+    let mut sum = ClusterReport::default();
+    let from = number("OXKEEPER_SEED").unwrap_or(1);
+    for seed in from..from + number("OXKEEPER_SEEDS").unwrap_or(SEEDS).max(SEEDS) / 75 {
+        let scenario =
+            Scenario { faults: Some(faults), deletes_live_files: true, ..Scenario::new(seed) };
+        sum += Cluster::of(scenario).run(STEPS);
+    }
+    for moment in ["repair", "after a repair"] {
+        println!("{moment}: {}", sum.power_gone[moment]);
+        assert!(sum.power_gone[moment] >= 2, "{moment}");
+    }
 }
 
 /// The learner that completes the quorum needs a snapshot, and the leader has none on its disk.

@@ -62,6 +62,7 @@ fn world(bug: Mutant, seed: u64) -> Cluster {
     Cluster::of(Scenario {
         faults: faults(bug),
         kills_snapshot_senders,
+        deletes_live_files: bug == Mutant::RepairNotSynced,
         reloads,
         ..Scenario::new(seed)
     })

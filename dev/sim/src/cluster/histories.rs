@@ -90,6 +90,9 @@ impl Cluster {
         if !self.is_sound(host) || !self.is_settled(None) {
             return;
         }
+        if self.scenario.deletes_live_files {
+            return self.delete_live_files(host, chance);
+        }
         if chance.one_in(4) {
             return self.begin_to_forget(host);
         }
