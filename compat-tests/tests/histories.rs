@@ -227,10 +227,11 @@ fn two_members_with_a_gap_in_their_logs_return_with_their_writes() {
     }
     stop(&mut ensemble, &[0]);
     fs::write(ensemble.members[0].server.data_directory().join("initialize"), "").expect("ours");
-    ensemble.spawn(0);
-    for index in 0..3 {
-        ensemble.wait_until_serving(index);
-    }
+    ensemble.start(0);
+    wait_for_log(&ensemble, 1, &["Its data is unchanged"]);
+    stop(&mut ensemble, &[1]);
+    ensemble.remove_data(1);
+    ensemble.start_all();
     assert_present(&ensemble, &writer.acknowledged);
     ensemble.assert_same_everywhere();
 }

@@ -112,7 +112,7 @@ fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
 /// Warns of disks that the running server would report as `disk-low` or `inodes-low`.
 #[must_use]
 pub fn check_disk_space(config: &ServerConfig) -> Vec<Finding> {
-    let disks = limits::disks(config);
+    let disks = limits::disks(config, |path| path);
     limits::of_disks(&disks)
         .filter(Usage::is_near)
         .map(|usage| Finding::Warning(usage.warning()))

@@ -101,6 +101,24 @@ fn members_keep_their_clients_and_votes_when_all_lose_their_files() {
     assert_has(&ensemble.members[leader].server, &["/0", "/1", "/2"]);
 }
 
+#[test]
+fn members_wait_in_an_election_until_a_replacement_directory_is_removed() {
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("replaced directory", &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    Client::open(ensemble.address(0)).must(&request::create("/before", ""));
+    ensemble.wait_until_logged(1, b"/before");
+    let directory = ensemble.members[1].server.data_directory().join("version-2");
+    ensemble.pause(1);
+    fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("our files");
+    ensemble.kill(2);
+    ensemble.resume(1);
+    ensemble.members[1].server.wait_for_log("replaced by another directory");
+    fs::remove_dir(directory).expect("the server has written nothing there");
+    ensemble.wait_for_leader_among(&[0, 1]);
+    assert_has(&ensemble.members[1].server, &["/before"]);
+}
+
 fn files_named(server: &Server, prefix: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(server.data_directory().join("version-2")).expect("our files");
     let named = files.flatten().filter(|it| it.file_name().to_string_lossy().starts_with(prefix));

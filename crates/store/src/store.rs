@@ -22,7 +22,6 @@ use crate::store::adopt::finish_adopting;
 use crate::store::integrity::Inventory;
 use crate::store::locks::DirectoryLocks;
 use crate::txn_log::directory::{LogDirectory, Mismatch};
-use crate::txn_log::index::LogIndex;
 use crate::txn_log::reader::LogFile;
 use crate::txn_log::{LogOptions, TxnLog};
 use oxkeeper_proto::lineage::{Mark, Milestone};
@@ -67,13 +66,13 @@ type NamedLog = (Zxid, String);
 pub struct Store {
     disk: DiskRef,
     directories: Directories,
-    /// The snapshots that were verified, by name and length, and whether they are whole.
-    read_back: BTreeMap<(String, u64), bool>,
+    /// The snapshots that were verified, by name and length, and whether they are whole. That is
+    /// unknown after a permission error.
+    read_back: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
     own: BTreeSet<(String, u64)>,
     found: StartFindings,
     logged: Logged,
-    index: LogIndex,
     epochs: EpochFiles,
     inventory: Inventory,
     locks: DirectoryLocks,
@@ -164,6 +163,15 @@ impl Store {
         repair(disk, &logs, &mut recovered, ahead)
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
         recovered.history.notes.extend(locks.warnings());
+        for Entry { name, .. } in disk.list(&snapshots).unwrap_or_default() {
+            let rescued = name.strip_prefix(names::RESCUE_PREFIX).and_then(names::snapshot_zxid);
+            if rescued > Some(recovered.history.last) {
+                recovered.history.notes.push(format!(
+                    "The rescue snapshot {name} is newer than the recovered data, and is not \
+                     loaded. Restore it if no other server has its data"
+                ));
+            }
+        }
         if is_initialized {
             recovered.history.notes.push(
                 "Initialize file found, an empty database will not block voting participation"
@@ -212,23 +220,23 @@ impl Store {
                 epochs,
                 logs: Vec::new(),
             },
-            index: LogIndex::default(),
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
                 .with(log_directory),
             inventory: Inventory::new(held),
             locks,
         };
-        store.index.reset(last);
-        places.into_iter().for_each(|place| store.index.note(place));
+        store.inventory.logs.reset(last);
+        places.into_iter().for_each(|place| store.inventory.logs.note(place));
         store
             .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
             .map_err(|error| OpenError::Io(logs.clone(), error))?;
-        store.logged.logs = store.index.needed(Zxid::ZERO).iter().map(|log| log.first).collect();
+        store.logged.logs =
+            store.inventory.logs.needed(Zxid::ZERO).iter().map(|log| log.first).collect();
         if let Some(snapshot) = &snapshot
             && let Ok(file) = disk.open(&snapshots.join(&snapshot.name), OpenMode::Read)
         {
             let size = file.size().map_err(|error| OpenError::Io(snapshots.clone(), error))?;
-            store.read_back.insert((snapshot.name.clone(), size), true);
+            store.read_back.insert((snapshot.name.clone(), size), Some(true));
             store.own.insert((snapshot.name.clone(), size));
         }
         if store.logged.last.mark == Mark::UNKNOWN {
@@ -258,12 +266,12 @@ impl Store {
             .map(|entry| entry.size)
             .sum();
         let log = TxnLog::new(&self.disk, &logs, options, self.last_logged(), earlier);
-        Ok(log.indexed(self.index.clone()).recorded_in(self.log_directory()))
+        Ok(log.indexed(self.inventory.logs.clone()).recorded_in(self.log_directory()))
     }
 
     /// Returns the last zxid that was recovered, or logged and synced since.
     pub fn last_logged(&self) -> Option<Zxid> {
-        self.index.last()
+        self.inventory.logs.last()
     }
 
     pub(crate) fn log_directory(&self) -> LogDirectory {
@@ -343,7 +351,7 @@ impl Store {
         // The index is asked first. The writer of the log runs meanwhile, and creates a file before
         // it tells the index. In the other order, a log that begins between the two steps would be
         // known and not listed, and so pass for lost.
-        let known = self.index.needed(base);
+        let known = self.inventory.logs.needed(base);
         let logs = self.logs()?;
         let lost =
             known.iter().map(|log| log.first).find(|log| logs.iter().all(|(zxid, _)| zxid != log));
@@ -362,7 +370,8 @@ impl Store {
         }
         let needed = &logs[names::needed_from(logs.iter().map(|(zxid, _)| *zxid), after)..];
         let open = |(first, name): &(Zxid, String)| {
-            Ok(LogFile::open(&self.disk, &directory, name)?.from(self.index.offset(*first, after)))
+            Ok(LogFile::open(&self.disk, &directory, name)?
+                .from(self.inventory.logs.offset(*first, after)))
         };
         let files =
             needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
@@ -397,7 +406,7 @@ impl Store {
         let mut found = None;
         let file = LogFile::open(&self.disk, &directory, &logs[at].1)
             .map_err(io_error)?
-            .from(self.index.offset(logs[at].0, peer));
+            .from(self.inventory.logs.offset(logs[at].0, peer));
         let scanned = scan_bytes(&mut file.bytes(), |record| {
             if record.zxid <= peer {
                 found = Some(record.zxid);
@@ -507,8 +516,10 @@ impl Store {
             logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
         logs.sort_unstable();
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= peer).unwrap_or(0);
-        let before =
-            logs.get(first).and_then(|(log, _)| self.index.offset(*log, peer)).unwrap_or(0);
+        let before = logs
+            .get(first)
+            .and_then(|(log, _)| self.inventory.logs.offset(*log, peer))
+            .unwrap_or(0);
         Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
     }
 

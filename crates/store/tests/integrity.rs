@@ -356,6 +356,14 @@ fn new_files_follow_a_moved_directory() {
 }
 
 #[test]
+fn files_that_are_moved_back_into_a_new_parent_are_intact() {
+    let server = Running::start();
+    server.shell("mv data old; mkdir data; mv old/* data; rmdir old");
+    assert_eq!(server.store().check().unwrap(), []);
+    server.store().data_directories().check_in_place().unwrap();
+}
+
+#[test]
 fn a_log_that_was_moved_out_is_lost() {
     let server = Running::start();
     server.shell(&format!("mv log/version-2/{OPEN} log"));
@@ -369,7 +377,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
         ("rm -r data", "its parent", ""),
         ("rm -r data; mkdir data", "its parent", "data"),
         ("rm -r data/version-2; mkdir data/version-2", "replaced", "data/version-2"),
-        ("mv data/version-2 old; rm -r old", "moved", "data"),
+        ("mv data/version-2 old; rm -r old", "another path", "data"),
     ] {
         let mut server = Running::start();
         server.shell(script);
@@ -378,6 +386,7 @@ fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
         assert!(is_held && obstacle.contains(reason), "{script}: {obstacle}");
         assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{script}");
 
+        server.store().data_directories().check_in_place().unwrap_err();
         let saved = server.store().rescue(LAST, |mut writer| {
             writer.write_all(&common::body(LAST, 200))?;
             writer.finish(SnapshotEnd::default())

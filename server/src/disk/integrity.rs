@@ -89,12 +89,12 @@ impl FileGuard {
             what: warning.to_string(),
             remedy: match warning {
                 DirectoryWarning::Moved(..) => {
-                    "the server keeps writing to the moved directory; to keep its data, move it \
-                     back or update dataDir and dataLogDir before the next start"
+                    "the server keeps writing there. To keep that data, make dataDir and \
+                     dataLogDir lead to it again before the next start"
                 }
                 DirectoryWarning::Inaccessible(..) => {
-                    "correct the owner and permissions; until then, snapshots and elections can \
-                     fail"
+                    "correct the owner and permissions; until then, the server can only append to \
+                     a log that is already open"
                 }
             },
             since_ms: clock::now_ms(),

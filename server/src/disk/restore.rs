@@ -67,9 +67,7 @@ impl RestoreRequest {
 /// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Staged> {
     // The restart that installs the snapshot opens the configured paths.
-    if let Some(warning) = services.data.warning() {
-        return Err(io::Error::other(warning.to_string()));
-    }
+    services.data.check_in_place()?;
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
@@ -128,6 +126,8 @@ fn check(services: &Services, path: PathBuf) -> io::Result<Staged> {
             digest.digest
         )));
     }
+    // An upload can take long.
+    services.data.check_in_place()?;
     let bytes = fs::metadata(&path)?.len();
     info!(
         "Received snapshot {zxid} for restore: {bytes} bytes, {} znodes, {} sessions",

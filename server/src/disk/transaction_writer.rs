@@ -347,9 +347,11 @@ impl TransactionWriter {
             step,
             DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
         );
+        // An exit would give up the in-memory data, which an operator can still save.
+        dispatcher.services.data.check_present()?;
         // These change several files, and cannot be repeated once they have begun.
         if replaces_tree || self.ledger.is_staging() {
-            dispatcher.services.data.check_permissions()?;
+            unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
         }
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));

@@ -516,8 +516,9 @@ impl Server {
         let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
         restore::install(&dispatcher, &staged).map_err(|error| {
             Failure::unexpected(format!(
-                "cannot install the restored snapshot {}: {error}",
-                staged.zxid
+                "cannot install the restored snapshot {}: {error}. {}",
+                staged.zxid,
+                rescue(&dispatcher)
             ))
         })?;
         let (client_port, secure_client_port) =

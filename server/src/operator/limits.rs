@@ -75,7 +75,7 @@ pub fn passes_every_acl(schemes: &Schemes, ids: &[Identity]) -> bool {
 pub fn watch_resources(services: &Services) {
     while !services.is_stopping() {
         let begun = Instant::now();
-        let disks = disks(&services.config);
+        let disks = disks(&services.config, |path| services.data.current_path(&path));
         let (descriptors, memory) = (resources::descriptors(), resources::memory());
         services.health.limits.set_resources(Resources { disks, descriptors, memory });
         let interval = begun.elapsed() * POLL_INTERVAL_FACTOR;
@@ -83,11 +83,11 @@ pub fn watch_resources(services: &Services) {
     }
 }
 
-/// Looks at the disks of the log and of the snapshots.
-pub fn disks(config: &ServerConfig) -> Vec<(PathBuf, Disk)> {
+/// Looks at the disks of the log and of the snapshots. `locate` follows a moved directory.
+pub fn disks(config: &ServerConfig, locate: impl Fn(PathBuf) -> PathBuf) -> Vec<(PathBuf, Disk)> {
     // `version-2` may be a mount or a link of its own. Before the first start it may be missing.
     let disk = |directory: &PathBuf| {
-        let disk = resources::disk(&directory.join("version-2"));
+        let disk = resources::disk(&locate(directory.join("version-2")));
         Some((directory.clone(), disk.or_else(|| resources::disk(directory))?))
     };
     let mut disks: Vec<_> =

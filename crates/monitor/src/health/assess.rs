@@ -431,7 +431,8 @@ fn files(facts: &Facts) -> Option<Draft> {
     {
         // `packaging/systemd/after-upgrade` looks for this text in the status of the service.
         let what = format!("the configured data directory is unusable: {}", problem.what);
-        let draft = Draft::new(Kind::FilesDamaged, Severity::Warning, what, problem.remedy);
+        let severity = if facts.is_log_held { Severity::Critical } else { Severity::Warning };
+        let draft = Draft::new(Kind::FilesDamaged, severity, what, problem.remedy);
         return Some(draft.since(problem.since_ms));
     }
     let FileCorruption { what, since_ms, repair } =
@@ -446,7 +447,8 @@ fn files(facts: &Facts) -> Option<Draft> {
             Severity::Critical,
             lost,
             format!(
-                "the repair failed ({reason}). Fix the cause; the server retries automatically"
+                "the repair failed ({reason}). See the runbook corrupt-data.md; the server \
+                 keeps retrying"
             ),
         ),
         Repair::Done => (
@@ -461,7 +463,7 @@ fn files(facts: &Facts) -> Option<Draft> {
 fn disk(facts: &Facts) -> Vec<Draft> {
     let mut drafts = Vec::from_iter(files(facts));
     if let Some(since_ms) = facts.disk_full_since_ms {
-        let remedy = "free space in dataLogDir; writes resume automatically";
+        let remedy = "free space in dataLogDir and dataDir; writes resume automatically";
         drafts.push(
             Draft::new(Kind::DiskFull, Severity::Critical, "the disk is full", remedy)
                 .since(since_ms),

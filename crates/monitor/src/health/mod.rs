@@ -285,7 +285,10 @@ impl Health {
     /// Whether a load balancer should send clients here.
     #[must_use]
     pub fn is_ready(&self) -> bool {
+        let files = self.finding(Kind::FilesDamaged).map(|finding| finding.severity);
+        let has_no_log = self.serving == Serving::Reads && files == Some(Severity::Critical);
         self.serving != Serving::None
+            && !has_no_log
             && self.finding(Kind::DiskFull).is_none()
             && !self.is_stalled()
             && !self.are_writes_stuck()

@@ -20,7 +20,7 @@ use std::sync::{Mutex, MutexGuard};
 /// written by a rename. So no writer can forget to tell the repair.
 pub struct DataDirectories {
     disk: DiskRef,
-    paths: Directories,
+    pub(crate) paths: Directories,
     /// Empty on a simulated disk, whose directories never move.
     held: Vec<HeldDirectory>,
     /// Locked while one of these files is changed or compared.
@@ -54,8 +54,20 @@ impl DataDirectories {
         self.held.iter().find_map(HeldDirectory::warning)
     }
 
+    /// Fails if a directory was deleted, and has not been recreated.
+    pub fn check_present(&self) -> io::Result<()> {
+        let Some(path) = self.deleted().next() else { return Ok(()) };
+        Err(io::Error::other(format!("{} was deleted", path.display())))
+    }
+
+    /// Fails unless a start with the configured paths would open these directories.
+    pub fn check_in_place(&self) -> io::Result<()> {
+        self.check_present()?;
+        self.warning().map_or(Ok(()), |warning| Err(io::Error::other(warning.to_string())))
+    }
+
     /// Fails if this process may not list or change a directory.
-    pub fn check_permissions(&self) -> io::Result<()> {
+    pub(crate) fn check_permissions(&self) -> io::Result<()> {
         self.held.iter().try_for_each(HeldDirectory::check_permissions)
     }
 

@@ -39,7 +39,7 @@ pub(super) struct HeldDirectory {
     /// Replaced only by [`Self::recreate`].
     open: Mutex<Arc<OpenDirectory>>,
     /// `None` if the parent is not readable.
-    parent: Option<Arc<OpenDirectory>>,
+    parent: Option<OpenDirectory>,
     device: u64,
 }
 
@@ -51,16 +51,17 @@ impl HeldDirectory {
             path,
             device: open.file.metadata()?.dev(),
             open: Mutex::new(Arc::new(open)),
-            parent: OpenDirectory::open_in(&RealDisk, parent).ok().map(Arc::new),
+            parent: OpenDirectory::open_in(&RealDisk, parent).ok(),
         })
     }
 
     /// Translates a configured path into an open directory and a path within it.
     pub fn resolve<'a>(&self, path: &'a Path) -> Option<(DiskRef, &'a Path)> {
-        if let Some(name) = name_in(&self.path, path) {
-            return Some((self.directory(), name));
+        if path == self.path {
+            return Some((self.directory(), Path::new(".")));
         }
-        Some((self.parent.clone()?, name_in(self.path.parent()?, path)?))
+        let name = path.file_name().filter(|_| path.parent() == Some(&self.path))?;
+        Some((self.directory(), Path::new(name)))
     }
 
     /// Whether the configured path leads to this directory.
@@ -109,11 +110,11 @@ impl HeldDirectory {
     pub fn recreate(&self) -> io::Result<()> {
         let refusal = |why: &str| io::Error::other(format!("{} was {why}", self.path.display()));
         let name = Path::new(VERSION_DIRECTORY);
-        let parent = self.parent.as_deref().ok_or_else(|| refusal("deleted"))?;
+        let parent = self.parent.as_ref().ok_or_else(|| refusal("deleted"))?;
         if let Some((deleted_at, _)) = path_of(&self.directory().file)
             && path_of(&parent.file).is_some_and(|(parent, _)| parent.join(name) != deleted_at)
         {
-            return Err(refusal("moved and then deleted"));
+            return Err(refusal(&format!("deleted at another path, {}", deleted_at.display())));
         }
         parent.create_directories(name).map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => refusal("replaced by another directory"),
@@ -152,12 +153,4 @@ impl HeldDirectory {
     fn directory(&self) -> Arc<OpenDirectory> {
         unpoisoned(self.open.lock()).clone()
     }
-}
-
-/// Returns the name of a path in a directory, if it is that directory or an entry of it.
-fn name_in<'a>(directory: &Path, path: &'a Path) -> Option<&'a Path> {
-    if path == directory {
-        return Some(Path::new("."));
-    }
-    path.file_name().filter(|_| path.parent() == Some(directory)).map(Path::new)
 }

@@ -62,7 +62,7 @@ impl Store {
 
     fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<()> {
         adopt(&self.disk, &self.directories, last, label_prefix)?;
-        self.index.reset(last);
+        self.inventory.logs.reset(last);
         self.read_back.clear();
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();

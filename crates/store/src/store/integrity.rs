@@ -98,7 +98,7 @@ impl Store {
     pub fn check(&self) -> io::Result<Vec<Damage>> {
         let mut found = Vec::new();
         let mut earlier = unpoisoned(self.inventory.last_found.lock());
-        for (part, path, is_intact) in self.needed_files() {
+        for (part, path, is_intact) in self.inventory.needed_files() {
             // A permission error must not hide a loss that is already known.
             if is_intact.as_ref().is_err_and(is_denied) {
                 found.extend(earlier.iter().find(|damage| damage.part == part).cloned());
@@ -113,23 +113,31 @@ impl Store {
     /// Returns a directory that was moved, or a directory or needed file that cannot be accessed.
     pub fn warning(&self) -> Option<DirectoryWarning> {
         self.inventory.directories.warning().or_else(|| {
-            self.needed_files().into_iter().find_map(|(_, path, is_intact)| {
+            self.inventory.needed_files().into_iter().find_map(|(_, path, is_intact)| {
                 let error = is_intact.err().filter(is_denied)?;
                 Some(DirectoryWarning::Inaccessible(path, error.to_string()))
             })
         })
     }
 
+    /// Fails if permissions keep this process from reading or replacing its history.
+    pub fn check_permissions(&self) -> io::Result<()> {
+        self.inventory.directories.check_permissions()?;
+        let files = self.inventory.needed_files().into_iter();
+        let mut history = files.filter(|(part, ..)| !matches!(part, Part::State(_)));
+        history.find_map(|(.., is_intact)| is_intact.err().filter(is_denied)).map_or(Ok(()), Err)
+    }
+
     /// Returns whether a log is open for appending, and is not known to be lost.
     pub fn has_intact_open_log(&self) -> bool {
-        self.index.newest().is_some_and(|log| {
+        self.inventory.logs.newest().is_some_and(|log| {
             log.is_open() && self.log_defect(&log).is_ok_and(|defect| defect.is_none())
         })
     }
 
     /// Returns whether this damage includes the log that is open for appending.
     fn affects_open_log(&self, damage: &[Damage]) -> bool {
-        let open = self.index.newest().filter(KnownLog::is_open);
+        let open = self.inventory.logs.newest().filter(KnownLog::is_open);
         open.is_some_and(|log| damage.iter().any(|it| it.part == Part::Log(log.first)))
     }
 
@@ -144,7 +152,7 @@ impl Store {
             // A start would fall back to an older snapshot, and need more logs.
             _ => self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid),
         };
-        for log in self.index.needed(base) {
+        for log in self.inventory.logs.needed(base) {
             if let Some(Defect::Missing | Defect::Changed) = self.log_defect(&log)? {
                 return Ok(Some(log.first));
             }

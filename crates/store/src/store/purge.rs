@@ -1,6 +1,6 @@
 //! Removes snapshots and logs that are no longer needed (`autopurge`). The caller decides when.
 
-use crate::disk::Entry;
+use crate::disk::{Entry, is_temporary};
 use crate::names;
 use crate::snapshot;
 use crate::store::Store;
@@ -30,7 +30,7 @@ pub struct Obsolete {
 impl Store {
     /// Notes that a snapshot is whole, because it was just written and read back.
     pub fn note_verified(&mut self, file: &snapshot::SnapshotFile) {
-        self.read_back.insert((file.name.clone(), file.size_bytes), true);
+        self.read_back.insert((file.name.clone(), file.size_bytes), Some(true));
         self.own.insert((file.name.clone(), file.size_bytes));
         self.note_base(&file.name);
     }
@@ -50,7 +50,8 @@ impl Store {
         if let Err(error) = &outcome {
             log::warn!("invalid snapshot {}: {error}", unread.path.display());
         }
-        self.read_back.insert(unread.key, outcome.is_ok());
+        let is_unknown = outcome.as_ref().is_err_and(is_temporary);
+        self.read_back.insert(unread.key, (!is_unknown).then_some(outcome.is_ok()));
     }
 
     /// Returns all snapshots, the newest first.
@@ -81,8 +82,8 @@ impl Store {
             }
             let key = (entry.name.clone(), entry.size);
             match self.read_back.get(&key) {
-                Some(true) => retained.push(*zxid),
-                Some(false) => {}
+                Some(Some(true)) => retained.push(*zxid),
+                Some(_) => {}
                 None => {
                     return Err(Unread {
                         path: self.directories.snapshots().join(&entry.name),
@@ -113,12 +114,16 @@ impl Store {
         }
         let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
         let found = self.snapshots()?;
-        let Ok(Some(oldest_retained)) = self.oldest_retained(&found, retain) else {
+        let oldest_retained = self.oldest_retained(&found, retain);
+        // The next purge tries the unreadable ones again.
+        self.read_back.retain(|_, is_whole| is_whole.is_some());
+        let Ok(Some(oldest_retained)) = oldest_retained else {
             return Ok(Obsolete::default());
         };
         let mut removed = Vec::new();
-        let is_verified =
-            |entry: &Entry| self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&true);
+        let is_verified = |entry: &Entry| {
+            self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&Some(true))
+        };
         let retained = found
             .iter()
             .find(|(zxid, entry)| *zxid == oldest_retained && is_verified(entry))

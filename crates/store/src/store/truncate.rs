@@ -1,7 +1,7 @@
 //! Truncates the transaction logs and snapshots to a zxid when the leader sends TRUNC
 //! (`truncated-everywhere`).
 
-use crate::disk::OpenMode;
+use crate::disk::{OpenMode, is_denied};
 use crate::format::log::scan_bytes;
 use crate::recovery::{Corrupt, OpenError};
 use crate::store::Store;
@@ -72,13 +72,13 @@ impl Store {
         // 3. Shorten the last log, which would also have left a hole while later logs existed. The
         // new length must be durable before the leader's transactions go into a new file, or a
         // power cut would bring the old tail back in front of them.
-        self.index.cut(to.zxid);
+        self.inventory.logs.cut(to.zxid);
         if let Some(LastRecord { log, end, .. }) = last_record {
             let file = self.disk.open(&logs.join(&log), OpenMode::ReadWrite).map_err(log_error)?;
             file.set_size(end).map_err(log_error)?;
             file.sync_data().map_err(log_error)?;
-            if self.index.newest().map(|newest| newest.first) == names::log_zxid(&log) {
-                self.index.set_end(Some(to.zxid), end, end);
+            if self.inventory.logs.newest().map(|newest| newest.first) == names::log_zxid(&log) {
+                self.inventory.logs.set_end(Some(to.zxid), end, end);
             }
         }
 
@@ -117,7 +117,12 @@ impl Store {
         let log_error = |error| OpenError::Io(self.directories.logs(), error);
         let (earlier_logs, later_logs): (Vec<_>, Vec<_>) =
             self.logs().map_err(log_error)?.into_iter().partition(|(first, _)| *first <= zxid);
+        let is_read_only = |log: &str| {
+            let opened = self.disk.open(&self.directories.logs().join(log), OpenMode::ReadWrite);
+            opened.is_err_and(|error| is_denied(&error))
+        };
         let last_record = match earlier_logs.last() {
+            Some((_, log)) if is_read_only(log) => return refuse("the log is not writable"),
             Some((_, log)) => self.find_record(log, zxid).map_err(log_error)?,
             None => None,
         };

@@ -28,7 +28,7 @@ impl Attached {
                 initial_configuration: initial.map(|text| text.reveal()),
                 properties: &properties,
                 last_snapshot: if command == AdminCommand::LastSnapshot {
-                    last_snapshot(&services.config)
+                    last_snapshot(&services.data.current_path(&services.config.snap_dir()))
                 } else {
                     None
                 },
@@ -139,8 +139,8 @@ impl Attached {
 }
 
 /// Returns the zxid of the newest snapshot and when it was written, in seconds since 1970.
-fn last_snapshot(config: &ServerConfig) -> Option<(Zxid, i64)> {
-    let files = std::fs::read_dir(config.snap_dir()).ok()?.flatten();
+fn last_snapshot(directory: &std::path::Path) -> Option<(Zxid, i64)> {
+    let files = std::fs::read_dir(directory).ok()?.flatten();
     let newest: Option<(Zxid, PathBuf)> = files
         .filter_map(|file| {
             Some((oxkeeper_store::names::snapshot_zxid(file.file_name().to_str()?)?, file.path()))

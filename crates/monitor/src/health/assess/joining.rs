@@ -79,8 +79,8 @@ fn progress(facts: &Facts, step: Option<JoinStep>, lasts_ms: u64) -> Draft {
             Kind::AwaitingDisk,
             after(grace_period_ms(facts), Severity::Critical),
             "this server cannot vote until its transaction log is flushed",
-            "check whether the dataLogDir disk is full or slow; the server joins automatically \
-             after the flush",
+            "check whether dataDir or dataLogDir is full, slow or not writable; the server joins \
+             automatically after the flush",
         ),
         Some(JoinStep::Electing) => {
             let severity = after(LONG_MS.max(5 * facts.tick_ms), Severity::Critical);

@@ -14,11 +14,11 @@ impl Store {
         for Damage { path, defect, part } in self.check()? {
             match (defect, part) {
                 (Defect::Missing, Part::Log(first)) => {
-                    let mut log = self.index.find(first).unwrap_or_default();
+                    let mut log = self.inventory.logs.find(first).unwrap_or_default();
                     let Some(kept) = log.kept.take().filter(|_| !log.is_open()) else { break };
                     kept.copy_to(&self.disk, &path, log.end)?;
                     log.kept = KeptFile::open(&self.disk, &path).or(Some(kept));
-                    self.index.update(log);
+                    self.inventory.logs.update(log);
                 }
                 (Defect::Missing, Part::Snapshot(_)) => {
                     let Some(base) = &mut self.inventory.base else { break };

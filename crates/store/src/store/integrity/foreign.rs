@@ -33,7 +33,7 @@ impl Store {
     }
 
     fn foreign_file(&self) -> io::Result<Option<PathBuf>> {
-        let logs = self.index.needed(self.inventory.base_zxid());
+        let logs = self.inventory.logs.needed(self.inventory.base_zxid());
         let outdated = logs.iter().find(|log| self.is_outdated_copy(log).unwrap_or(false));
         let outdated = outdated.map(|log| self.log_path(log.first));
         Ok(self.later_file()?.or(outdated).or_else(|| self.copied_snapshot()))
@@ -46,7 +46,7 @@ impl Store {
                 let snapshot = names::snapshot_zxid(&entry.name).filter(is_later);
                 let log = names::log_zxid(&entry.name).filter(is_later);
                 if snapshot.is_some_and(|zxid| !self.inventory.later_snapshots().contains(&zxid))
-                    || log.is_some_and(|first| !self.index.may_own(first))
+                    || log.is_some_and(|first| !self.inventory.logs.may_own(first))
                 {
                     return Ok(Some(directory.join(entry.name)));
                 }

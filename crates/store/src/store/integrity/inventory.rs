@@ -11,6 +11,7 @@ use crate::disk::state_files::Content;
 use crate::disk::{DataDirectories, Disk as _, DiskRef, OpenMode};
 use crate::names;
 use crate::store::Store;
+use crate::txn_log::index::LogIndex;
 use crate::txn_log::known::KnownLog;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::Zxid;
@@ -36,10 +37,11 @@ impl Base {
     }
 }
 
-/// The directories, and what this process has written or loaded in them. The log writer keeps its
-/// part up to date through the [`LogIndex`](crate::txn_log::index::LogIndex).
+/// Owns the directories, and lists what this process has written or loaded in them.
 pub(crate) struct Inventory {
     pub directories: Arc<DataDirectories>,
+    /// Shared with the log writer, which keeps it up to date.
+    pub logs: LogIndex,
     pub(super) base: Option<Base>,
     /// Changes with the base, and so whenever the history is truncated or replaced.
     pub(super) generation: u64,
@@ -58,6 +60,7 @@ impl Inventory {
     pub fn new(directories: Arc<DataDirectories>) -> Self {
         Self {
             directories,
+            logs: LogIndex::default(),
             base: None,
             generation: 0,
             snapshots: BTreeMap::new(),
@@ -66,6 +69,29 @@ impl Inventory {
             gap: None,
             later_snapshots: Mutex::default(),
         }
+    }
+
+    /// Returns each file that a start needs, and whether it is intact. Every check and repair works
+    /// from this list.
+    pub(super) fn needed_files(&self) -> Vec<(Part, PathBuf, io::Result<bool>)> {
+        let Self { directories, logs, base, .. } = self;
+        let disk: DiskRef = directories.clone();
+        let mut files = Vec::new();
+        for path in directories.deleted() {
+            files.push((Part::Directory, path.clone(), Err(io::ErrorKind::NotFound.into())));
+        }
+        for log in logs.needed(self.base_zxid()) {
+            let path = directories.paths.logs().join(names::log_name(log.first));
+            files.push((Part::Log(log.first), path.clone(), log.is_intact(&disk, &path)));
+        }
+        if let Some(base) = base {
+            files.push((Part::Snapshot(base.zxid), base.path.clone(), base.is_intact(&disk)));
+        }
+        for (file, content) in directories.compare_state_files() {
+            let is_intact = content.map(|content| content == Content::Usable);
+            files.push((Part::State(file), file.path(&directories.paths), is_intact));
+        }
+        files
     }
 
     pub(super) fn note_snapshot(&mut self, path: PathBuf) {
@@ -88,34 +114,15 @@ impl Inventory {
 }
 
 impl Store {
-    /// Returns each file that a start needs, and whether it is intact. Every check and repair works
-    /// from this list.
-    pub(super) fn needed_files(&self) -> Vec<(Part, PathBuf, io::Result<bool>)> {
-        let Inventory { directories, base, .. } = &self.inventory;
-        let mut files = Vec::new();
-        for path in directories.deleted() {
-            files.push((Part::Directory, path.clone(), Err(io::ErrorKind::NotFound.into())));
-        }
-        for log in self.index.needed(self.inventory.base_zxid()) {
-            let path = self.log_path(log.first);
-            files.push((Part::Log(log.first), path.clone(), log.is_intact(&self.disk, &path)));
-        }
-        if let Some(base) = base {
-            files.push((Part::Snapshot(base.zxid), base.path.clone(), base.is_intact(&self.disk)));
-        }
-        for (file, content) in directories.compare_state_files() {
-            let is_intact = content.map(|content| content == Content::Usable);
-            files.push((Part::State(file), file.path(&self.directories), is_intact));
-        }
-        files
-    }
-
     /// Takes the current files for ours: at startup, and after the history was replaced. `base` is
     /// the name of the loaded snapshot.
     pub(crate) fn take_inventory(&mut self, base: Option<&str>) -> io::Result<()> {
         let generation = self.inventory.generation;
-        self.inventory =
-            Inventory { generation, ..Inventory::new(self.inventory.directories.clone()) };
+        self.inventory = Inventory {
+            generation,
+            logs: self.inventory.logs.clone(),
+            ..Inventory::new(self.inventory.directories.clone())
+        };
         let mut found = Vec::new();
         for parent in BTreeSet::from([&self.directories.data, &self.directories.log]) {
             let path = parent.join(names::VERSION_DIRECTORY);
@@ -143,7 +150,7 @@ impl Store {
                 log.fingerprint = Some(Fingerprint::of_log(&*file)?);
                 log.kept = Some(KeptFile(file));
             }
-            self.index.begin_log(log);
+            self.inventory.logs.begin_log(log);
         }
         Ok(())
     }
@@ -154,7 +161,7 @@ impl Store {
         let path = self.directories.snapshots().join(name);
         let fingerprint = Fingerprint::of_snapshot(&self.disk, &path).ok();
         let kept = KeptFile::open(&self.disk, &path);
-        self.index.close_unneeded(zxid);
+        self.inventory.logs.close_unneeded(zxid);
         let inventory = &mut self.inventory;
         inventory.note_snapshot(path.clone());
         inventory.base = Some(Base { zxid, path, fingerprint, kept });

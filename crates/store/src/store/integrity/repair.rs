@@ -119,7 +119,7 @@ impl Store {
 
     /// Returns whether appends are durable although the files cannot be repaired.
     fn can_log(&self) -> bool {
-        self.has_intact_open_log() && self.inventory.directories.deleted().next().is_none()
+        self.has_intact_open_log() && self.inventory.directories.check_present().is_ok()
     }
 
     /// Returns the zxid of the tree if a snapshot of it would cover the lost logs.
@@ -147,7 +147,7 @@ impl Store {
         let _ = self.disk.remove(&self.directories.logs().join(names::RESERVE));
         for Damage { part, .. } in self.check().unwrap_or_default() {
             match (part, &mut self.inventory.base) {
-                (Part::Log(first), _) => drop(self.index.take_kept(first)),
+                (Part::Log(first), _) => drop(self.inventory.logs.take_kept(first)),
                 (Part::Snapshot(_), Some(base)) => base.kept = None,
                 _ => {}
             }
@@ -156,7 +156,7 @@ impl Store {
 
     /// Returns the zxid that a snapshot must reach to cover all closed logs.
     pub fn last_synced(&self) -> Option<Zxid> {
-        let logs = self.index.needed(self.inventory.base_zxid());
+        let logs = self.inventory.logs.needed(self.inventory.base_zxid());
         logs.iter().filter_map(|log| log.last).max()
     }
 
@@ -180,7 +180,12 @@ impl Store {
         let (covered_by, directory) = (self.inventory.base_zxid(), self.directories.logs());
         for Damage { path, part, .. } in damage {
             let Part::Log(log) = *part else { continue };
-            if self.index.find(log).is_some_and(|it| it.is_open() || it.last > Some(covered_by)) {
+            if self
+                .inventory
+                .logs
+                .find(log)
+                .is_some_and(|it| it.is_open() || it.last > Some(covered_by))
+            {
                 continue;
             }
             // A start reads the last log before its snapshot, and would fail on a corrupt one.
@@ -194,14 +199,14 @@ impl Store {
             self.disk.sync_directory(&directory)?;
             self.inventory.gap = self.inventory.gap.max(Some(gap));
             self.inventory.corrupt.retain(|known| known.part != *part);
-            self.index.forget_through(log);
+            self.inventory.logs.forget_through(log);
         }
         // The recorded log may be among the lost files. One that the snapshot covers must not take
         // its place: its removal would go unnoticed, and stop a start after a crash.
-        let logs = self.index.needed(covered_by);
+        let logs = self.inventory.logs.needed(covered_by);
         let recorded = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
         self.log_directory().retract(recorded.map_or(Logs::None, Logs::Open))?;
-        self.index.request_record();
+        self.inventory.logs.request_record();
         Ok(())
     }
 }

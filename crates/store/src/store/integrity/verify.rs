@@ -29,8 +29,9 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Damage>> {
             return Ok(found);
         };
         locked.refuse_later_files()?;
-        let Store { disk, directories, index, inventory, .. } = &*locked;
-        let (disk, directories, index) = (disk.clone(), directories.clone(), index.clone());
+        let Store { disk, directories, inventory, .. } = &*locked;
+        let (disk, directories, index) =
+            (disk.clone(), directories.clone(), inventory.logs.clone());
         let generation = inventory.generation;
         drop(locked);
 
