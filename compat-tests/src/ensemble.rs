@@ -828,12 +828,9 @@ pub fn received_synchronisations(log: &str) -> Vec<Synchronisation> {
             Some(Synchronisation::Snap)
         } else if line.contains("Truncating log to get in sync with the leader") {
             Some(Synchronisation::Trunc)
-        } else if let Some((_, rest)) = line.split_once("Synchronising with leader ") {
-            synchronisation_kind(rest.split_once(" using ")?.1.split(' ').next()?)
         } else {
-            // Oxkeeper 0.2.0 and older.
-            let rest = line.split_once("The leader ")?.1.split_once(" synchronises us from ")?.1;
-            synchronisation_kind(rest.split_once(" with ")?.1.split(' ').next()?)
+            let (_, rest) = line.split_once("Synchronising with leader ")?;
+            synchronisation_kind(rest.split_once(" using ")?.1.split(' ').next()?)
         }
     };
     log.lines().filter_map(kind).collect()
@@ -987,8 +984,8 @@ mod tests {
                     0x100000012: Some(Diff { after: Zxid(1) })\n";
         assert_eq!(sent_synchronisations(ours), [(2, Trunc), (1, Snap), (1, Diff)]);
         let learner = "Getting a snapshot from leader 0x1\nx Truncating log to get in sync with \
-                       the leader 0x0\ny Getting a diff from the leader 0x5\nThe leader 3 \
-                       synchronises us from 0x0 with SNAP 0x5";
+                       the leader 0x0\ny Getting a diff from the leader 0x5\nSynchronising \
+                       with leader 3 from 0x0 using SNAP 0x5";
         assert_eq!(received_synchronisations(learner), [Snap, Trunc, Diff, Snap]);
     }
 }
