@@ -5,18 +5,23 @@ use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// A file system of 16 MiB, unmounted when dropped.
+/// A tmpfs, unmounted when dropped.
 pub struct SmallDisk {
     pub path: PathBuf,
 }
 
 impl SmallDisk {
+    /// Mounts 16 MiB.
+    pub fn mount(path: PathBuf) -> SmallDisk {
+        SmallDisk::with_size(path, 16)
+    }
+
     /// # Panics
     /// Without root.
-    pub fn mount(path: PathBuf) -> SmallDisk {
+    pub fn with_size(path: PathBuf, size_mib: u32) -> SmallDisk {
         fs::create_dir_all(&path).expect("mount point");
         let status = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"])
+            .args(["-t", "tmpfs", "-o", &format!("size={size_mib}m"), "tmpfs"])
             .arg(&path)
             .status()
             .expect("mount runs");
@@ -42,6 +47,10 @@ impl SmallDisk {
                 }
             }
         }
+    }
+
+    pub fn is_filled(&self) -> bool {
+        self.ballast().exists()
     }
 
     pub fn make_room(&self) {

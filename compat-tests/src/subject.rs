@@ -6,6 +6,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -190,6 +191,8 @@ pub struct Server {
     pub directory: PathBuf,
     /// The path by which our server is started, in place of [`oxkeeper_program`].
     pub program: Option<PathBuf>,
+    /// The user and group id of the process, which needs root.
+    pub user: Option<u32>,
     owned: Option<TemporaryDirectory>,
     child: Option<ChildGuard>,
 }
@@ -239,6 +242,7 @@ impl Server {
             port,
             directory: directory.to_owned(),
             program: None,
+            user: None,
             owned: None,
             child: None,
         };
@@ -332,6 +336,9 @@ impl Server {
                 "org.apache.zookeeper.server.quorum.QuorumPeerMain"
             };
             command.args(["-cp", &class_path, main]);
+        }
+        if let Some(id) = self.user {
+            command.uid(id).gid(id);
         }
         // The default on a production machine, whatever the size of this one.
         let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| "8".to_owned());

@@ -71,6 +71,7 @@ static FILES: &[(&str, &[&Need], &[Trait])] = &[
     ("damage", &[], &[]),
     ("dashboard", &[], &[LoadGenerator]),
     ("directories", &[&JAVA], &[Patient]),
+    ("drills", &[], &[Patient]),
     ("driver", &[&JAVA], &[Patient]),
     ("elections", &[&JAVA], &[]),
     ("four_letter_words", &[&JAVA], &[Patient]),
@@ -149,7 +150,7 @@ pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
     Ok(steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
 }
 
-/// Returns the names of the files, without `.rs`.
+/// Returns the names of the files, without `.rs`, and of the directories with a row in [`FILES`].
 pub fn files(root: &Path) -> Result<Vec<String>, String> {
     let directory = root.join("compat-tests/tests");
     let entries = std::fs::read_dir(&directory)
@@ -158,6 +159,8 @@ pub fn files(root: &Path) -> Result<Vec<String>, String> {
         .flatten()
         .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".rs")?.to_owned()))
         .collect();
+    let rows = FILES.iter().map(|(name, ..)| (*name).to_owned());
+    names.extend(rows.filter(|name| directory.join(name).join("main.rs").exists()));
     names.sort();
     Ok(names)
 }
@@ -204,7 +207,7 @@ mod tests {
     #[test]
     fn every_file_is_a_step() {
         let steps = checks(&workspace(), Scope::Package).unwrap();
-        for file in ["scripts", "random", "directories", "clients"] {
+        for file in ["scripts", "random", "directories", "clients", "drills"] {
             assert!(steps.iter().any(|step| step.name == format!("{PREFIX}{file}")), "{file}");
         }
     }

@@ -18,6 +18,7 @@ const LIMIT_MINUTES: u64 = 12 * 60;
 /// Variables that lengthen the tests of the black box.
 const LENGTHS: &[(&str, &str)] = &[
     ("OXKEEPER_CASES", "all"),
+    ("OXKEEPER_DRILL_MINUTES", "20"),
     ("OXKEEPER_FIRE_HANDLES", "100"),
     ("OXKEEPER_FIRE_SECONDS", "120"),
     ("OXKEEPER_HOSTILE_ROUNDS", "1000"),

@@ -1,0 +1,171 @@
+//! Decides which writes the servers must have, given the files that they have lost.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Writes are numbered in the order in which they are sent.
+pub type Writes = BTreeSet<u64>;
+
+/// How a server lost its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    /// It was wiped or restored, which it must detect.
+    Replaced,
+    /// Deleted files were not repaired. It may keep its vote without its latest writes.
+    Unrepaired,
+}
+
+/// What is known about the contents of a backup.
+#[derive(Clone)]
+pub struct Contents {
+    pub includes: Writes,
+    /// The first write that was sent after the backup.
+    pub end: u64,
+}
+
+pub struct Oracle {
+    /// Each server's loss since the last check.
+    losses: Vec<Option<Loss>>,
+    /// The writes that every server had at the last check.
+    replicated: Writes,
+    /// Acknowledged writes must survive from this one on.
+    required_from: u64,
+    /// The writes that a restore of all servers has undone.
+    undone: Range<u64>,
+}
+
+impl Oracle {
+    pub fn new(servers: usize) -> Oracle {
+        Oracle {
+            losses: vec![None; servers],
+            replicated: Writes::new(),
+            required_from: 0,
+            undone: 0..0,
+        }
+    }
+
+    pub fn record_loss(&mut self, index: usize, loss: Loss, next_write: u64) {
+        self.losses[index] = self.losses[index].max(Some(loss));
+        if loss == Loss::Unrepaired {
+            // A limit in histories.md: it can elect a server that never had the latest writes.
+            self.required_from = next_write;
+        }
+    }
+
+    /// Records that the stopped ensemble continues with the data of a minority.
+    pub fn record_rebuild(&mut self, next_write: u64) {
+        // A majority that is unaware of its loss may have truncated the survivor's log.
+        if self.has_unrepaired_loss() {
+            self.replicated.clear();
+        }
+        self.losses.fill(None);
+        self.required_from = next_write;
+    }
+
+    /// Records that the stopped ensemble continues with a backup.
+    pub fn record_restore(&mut self, backup: &Contents, next_write: u64) {
+        self.record_rebuild(next_write);
+        self.replicated = backup.includes.clone();
+        self.undone = backup.end..next_write;
+    }
+
+    pub fn has_lost(&self, index: usize) -> bool {
+        self.losses[index].is_some()
+    }
+
+    pub fn has_unrepaired_loss(&self) -> bool {
+        self.losses.contains(&Some(Loss::Unrepaired))
+    }
+
+    pub fn has_intact_quorum(&self) -> bool {
+        self.losses.iter().flatten().count() * 2 < self.losses.len()
+    }
+
+    /// Returns the writes that each server with intact files has, even if it lags.
+    pub fn on_every_server(&self, acknowledged: &Writes) -> Writes {
+        if self.losses.len() == 1 { self.required(acknowledged) } else { self.replicated.clone() }
+    }
+
+    /// Checks the writes that were read from one server after the other, each with its index.
+    /// `acknowledged` precedes the first read. Afterwards, all servers count as intact.
+    pub fn check(
+        &mut self,
+        acknowledged: &Writes,
+        reads: &[(usize, Writes)],
+    ) -> Result<(), String> {
+        let required = self.required(acknowledged);
+        let mut previous = &reads[0].1;
+        for (index, found) in reads {
+            let violations: [(&str, Writes); 3] = [
+                ("lacks acknowledged writes", &required - found),
+                ("lacks writes that another server has", previous - found),
+                ("has undone writes", found.range(self.undone.clone()).copied().collect()),
+            ];
+            for (what, writes) in violations {
+                if let (Some(first), Some(last)) = (writes.first(), writes.last()) {
+                    let (id, count) = (index + 1, writes.len());
+                    return Err(format!("server {id} {what}: {count} from /w{first} to /w{last}"));
+                }
+            }
+            previous = found;
+        }
+        self.replicated = reads[0].1.clone();
+        self.losses.fill(None);
+        Ok(())
+    }
+
+    fn required(&self, acknowledged: &Writes) -> Writes {
+        acknowledged.range(self.required_from..).chain(&self.replicated).copied().collect()
+    }
+}
+
+mod tests {
+    use super::*;
+
+    /// Write 0 was checked on all servers, 1 precedes the event, and 2 follows it.
+    fn accepts(event: fn(&mut Oracle), reads: &[&[u64]]) -> bool {
+        let mut oracle = Oracle::new(3);
+        oracle.check(&[0].into(), &[(0, [0].into())]).unwrap();
+        event(&mut oracle);
+        let reads = reads.iter().map(|found| found.iter().copied().collect());
+        oracle.check(&[0, 1, 2].into(), &reads.enumerate().collect::<Vec<_>>()).is_ok()
+    }
+
+    fn restore(oracle: &mut Oracle) {
+        oracle.record_restore(&Contents { includes: [0].into(), end: 1 }, 2);
+    }
+
+    #[test]
+    fn only_documented_losses_are_accepted() {
+        let dispensable = |event| [[1, 2], [0, 2], [0, 1]].map(|found| accepts(event, &[&found]));
+        assert_eq!(dispensable(|_| ()), [false; 3]);
+        assert_eq!(dispensable(|it| it.record_loss(0, Loss::Replaced, 2)), [false; 3]);
+        assert_eq!(dispensable(|it| it.record_loss(0, Loss::Unrepaired, 2)), [false, true, false]);
+        assert_eq!(dispensable(|it| it.record_rebuild(2)), [false, true, false]);
+        assert_eq!(dispensable(restore), [false, true, false]);
+    }
+
+    #[test]
+    fn a_restore_yields_the_backup_and_nothing_later() {
+        assert!(!accepts(restore, &[&[0, 1, 2]]));
+        assert!(!accepts(restore, &[&[2]]));
+    }
+
+    #[test]
+    fn an_unacknowledged_write_may_appear_but_not_disappear() {
+        assert!(accepts(|_| (), &[&[0, 1, 2], &[0, 1, 2, 3]]));
+        assert!(!accepts(|_| (), &[&[0, 1, 2, 3], &[0, 1, 2]]));
+    }
+
+    #[test]
+    fn a_quorum_is_intact_until_a_majority_has_lost_files() {
+        for (servers, lost, is_intact) in [(1, 0, true), (1, 1, false), (3, 1, true), (3, 2, false)]
+        {
+            let mut oracle = Oracle::new(servers);
+            for index in 0..lost {
+                oracle.record_loss(index, Loss::Replaced, 0);
+            }
+            assert_eq!(oracle.has_intact_quorum(), is_intact, "{lost} of {servers}");
+        }
+    }
+}
