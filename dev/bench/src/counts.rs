@@ -87,6 +87,10 @@ const COUNTED: &[Counted] = &[
 /// paths.
 const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n";
 
+/// Threads that wake on timers. Their work grows with the duration of a load, not with its
+/// operations, so a slow or busy machine would count more.
+const TIMER_THREADS: &[&str] = &["SessionTracker", "Resources", "Milestones", "HugePages"];
+
 /// Leaves out the spinning on a taken lock. Valgrind runs one thread at a time, so the holder cannot
 /// release it meanwhile, and the scheduler decides how often these 500 instructions are spent.
 const WITHOUT_SPINNING: &str = "'--toggle-collect=*::lock_contended' \
@@ -147,7 +151,10 @@ fn report(counts: &Counts, earlier: &Counts, most_percent: f64) -> Result<(), St
 type Counts = Vec<(String, f64)>;
 
 fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
-    let server = Profiled::start(program, directory, settings, "", WITHOUT_SPINNING)?;
+    let options = format!("--separate-threads=yes {WITHOUT_SPINNING}");
+    // The default depends on the number of CPUs.
+    let server = Profiled::start(program, directory, settings, "OXKEEPER_REACTORS=2", &options)?;
+    let timer_threads = server.timer_threads()?;
     if settings == CLICKHOUSE {
         // A server ignores an option that it does not know.
         let flags = frame::read(op::GET_DATA, "/keeper/feature_flags", false);
@@ -170,7 +177,8 @@ fn count(program: &Path, directory: &Path, settings: &str) -> io::Result<Counts>
                 load.key, report.errors, report.last_error
             )));
         }
-        counts.push((load.key.to_owned(), total(&profile)? as f64 / report.completed as f64));
+        let instructions = total(&profile, &timer_threads)?;
+        counts.push((load.key.to_owned(), instructions as f64 / report.completed as f64));
         pool.close()?;
     }
     Ok(counts)
@@ -213,14 +221,14 @@ impl Profiled {
         Ok(Self { server, profiles })
     }
 
-    /// Gives callgrind a command.
-    pub fn tell(&self, command: &str) -> io::Result<()> {
+    /// Gives callgrind a command, and returns the response.
+    pub fn tell(&self, command: &str) -> io::Result<String> {
         let output = Command::new("vgdb")
             .arg(format!("--pid={}", self.server.pid()))
             .arg(command)
             .output()?;
         if output.status.success() {
-            return Ok(());
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         Err(io::Error::other(format!(
             "vgdb {command}: {}",
@@ -228,27 +236,57 @@ impl Profiled {
         )))
     }
 
-    /// Returns what was counted since the last command.
+    /// Returns what was counted since the last command: one profile, or one for each thread.
     pub fn dump(&self) -> io::Result<String> {
         self.tell("dump")?;
+        let mut profiles = String::new();
         for entry in fs::read_dir(self.profiles.path())? {
             let path = entry?.path();
             // An empty file without a number is the one for the end of the process.
             if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("profile.")) {
-                let text = fs::read(&path)?;
+                profiles += &String::from_utf8_lossy(&fs::read(&path)?);
                 fs::remove_file(&path)?;
-                return Ok(String::from_utf8_lossy(&text).into_owned());
             }
         }
-        Err(io::Error::other("callgrind has written no profile"))
+        if profiles.is_empty() {
+            return Err(io::Error::other("callgrind has written no profile"));
+        }
+        Ok(profiles)
+    }
+
+    /// Returns valgrind's numbers for [`TIMER_THREADS`].
+    fn timer_threads(&self) -> io::Result<Vec<String>> {
+        let threads = self.tell("v.info scheduler")?;
+        // Such as `Thread 2: status = VgTs_WaitSys syscall 202 (lwpid 9186)`.
+        let number_if_timer = |line: &str| {
+            let (number, status) = line.strip_prefix("Thread ")?.split_once(':')?;
+            let id = status.split_once("(lwpid ")?.1.strip_suffix(')')?;
+            let name = fs::read_to_string(format!("/proc/{id}/comm")).ok()?;
+            TIMER_THREADS.contains(&name.trim_end()).then(|| number.to_owned())
+        };
+        let numbers: Vec<String> = threads.lines().filter_map(number_if_timer).collect();
+        if numbers.is_empty() {
+            return Err(io::Error::other("valgrind lists none of the server's timer threads"));
+        }
+        Ok(numbers)
     }
 }
 
-/// Returns the number of instructions in a profile.
-fn total(profile: &str) -> io::Result<u64> {
-    let total =
-        profile.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
-    total.ok_or_else(|| io::Error::other("a profile without a total"))
+/// Sums the instructions in the profiles of all threads but the excluded ones.
+fn total(profiles: &str, excluded: &[String]) -> io::Result<u64> {
+    let mut total = 0;
+    let mut is_counted = false;
+    for line in profiles.lines() {
+        if let Some(thread) = line.strip_prefix("thread: ") {
+            is_counted = excluded.iter().all(|number| number != thread);
+        } else if is_counted && let Some(count) = line.strip_prefix("totals: ") {
+            total += count.trim().parse::<u64>().map_err(io::Error::other)?;
+        }
+    }
+    if total == 0 {
+        return Err(io::Error::other("a profile without a total"));
+    }
+    Ok(total)
 }
 
 fn text_of(counts: &Counts) -> String {
@@ -319,8 +357,10 @@ mod tests {
     }
 
     #[test]
-    fn the_total_of_a_profile() {
-        assert_eq!(total("events: Ir\nsummary: 12\n\ntotals: 34\n").expect("a total"), 34);
-        assert!(total("events: Ir\n").is_err());
+    fn the_total_leaves_out_excluded_threads() {
+        let profiles = "thread: 1\nsummary: 12\ntotals: 30\nthread: 2\ntotals: 500\n\
+                        thread: 21\ntotals: 4\n";
+        assert_eq!(total(profiles, &["2".to_owned()]).expect("a total"), 34);
+        assert!(total("events: Ir\n", &[]).is_err());
     }
 }
