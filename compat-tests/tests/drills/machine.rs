@@ -66,7 +66,7 @@ impl Machine {
             deleted_at: None,
         };
         machine.write_configuration();
-        machine.write_id();
+        machine.ensure_id();
         machine
     }
 
@@ -95,6 +95,10 @@ impl Machine {
         // Exit code 0 reports intact files, unless the server could not look at them.
         let is_verified = status.is_some_and(|status| status.success()) && !self.is_locked_out();
         let is_unrepaired = self.awaits_repair() && !is_verified;
+        // The server does not rewrite `myid` in a moved directory. The next start asks for it.
+        if self.is_moved {
+            self.ensure_id();
+        }
         self.is_running = false;
         self.is_moved = false;
         self.is_wiped = false;
@@ -160,9 +164,7 @@ impl Machine {
         for volume in &mut self.volumes {
             volume.wipe(wipe);
         }
-        if wipe == Wipe::ReplaceDirectories {
-            self.write_id();
-        }
+        self.ensure_id();
         self.is_wiped = self.is_running;
         self.deleted_at = None;
     }
@@ -199,6 +201,7 @@ impl Machine {
     /// Restores a stopped server as the backup guide says.
     pub fn restore(&mut self, backup: &Path, options: RestoreOptions) {
         self.free();
+        self.ensure_id();
         let from = backup.to_str().expect("UTF-8");
         let mut arguments = vec!["restore", "--config", "zoo.cfg", "--from", from];
         if options.new_machine {
@@ -232,7 +235,11 @@ impl Machine {
         self.server.write_configuration();
     }
 
-    fn write_id(&self) {
-        fs::write(self.volumes[0].directory.join("myid"), self.id.to_string()).expect("myid");
+    fn ensure_id(&self) {
+        let path = self.volumes[0].directory.join("myid");
+        if !path.exists() {
+            self.volumes[0].free();
+            fs::write(path, self.id.to_string()).expect("myid");
+        }
     }
 }

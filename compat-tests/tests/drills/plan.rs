@@ -189,6 +189,7 @@ fn operation(rng: &mut Rng) -> Operation {
 
 fn files(rng: &mut Rng) -> Files {
     const NAMES: &[&str] = &[
+        "../myid",
         "acceptedEpoch",
         "currentEpoch",
         "oxkeeper.epochs",

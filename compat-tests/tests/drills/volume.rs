@@ -66,7 +66,6 @@ impl Volume {
             Wipe::RenameVersion2 => {}
             Wipe::ReplaceDirectories => {
                 complete(Command::new("rm").arg("-rf").arg(&self.directory));
-                self.free();
                 self.create_directory();
             }
         }
