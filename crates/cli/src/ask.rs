@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn an_admin_server_belongs_to_one_server() {
         let admin = port_of(&serve(|request| {
-            assert!(request.starts_with("GET /commands/configuration HTTP/1.0\r\n"), "{request}");
+            assert!(request.starts_with("GET /commands/configuration HTTP/1.1\r\n"), "{request}");
             format!(
                 "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n{}",
                 configuration(2181)

@@ -962,6 +962,8 @@ mod tests {
 
         let pass = backup.pass(Some(3)).unwrap();
         assert_eq!(pass.snapshots, ["snapshot.30", "snapshot.20", "snapshot.10"]);
-        assert_eq!((pass.transactions, pass.notes.len()), (5, 1), "{pass:?}");
+        // Each of these logs has a single transaction.
+        let gaps = pass.notes.iter().filter(|note| note.contains("has a gap")).count();
+        assert_eq!((pass.transactions, gaps, pass.notes.len()), (5, 4, 5), "{pass:?}");
     }
 }
