@@ -701,8 +701,10 @@ impl Election {
         if vote.election_epoch < self.round {
             return;
         }
-        if vote.election_epoch > self.round {
-            self.round = vote.election_epoch;
+        // Only a later round makes the others drop a vote.
+        let is_obsolete = self.is_for_lost_data(&vote);
+        if vote.election_epoch > self.round || is_obsolete {
+            self.round = vote.election_epoch.saturating_add(i64::from(is_obsolete));
             self.received.clear();
             (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
             if is_for_a_voter && self.is_better(&vote) {
@@ -718,6 +720,9 @@ impl Election {
             // that arrived. Java waits until one of the two notifies all again. The order is by
             // rank, so that of two servers that cannot agree only one answers.
             self.correct(from);
+        }
+        if is_obsolete {
+            return;
         }
         if !is_for_a_voter {
             // A member named only by the pending configuration proposes no candidate, and ignores

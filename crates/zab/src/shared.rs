@@ -8,7 +8,9 @@ use crate::lineage::{compare_histories, identifying_begin};
 use crate::membership::Founding;
 use crate::old_learners::FailingLearners;
 use crate::output::{ConfigStep, DiskStep, Output, PeerStep};
-use crate::packet::{HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind};
+use crate::packet::{
+    HistoryMatch, HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind,
+};
 use crate::peer::{Bootstrap, Durable, LinkId, PeerCounts, PeerOptions};
 use crate::quorum::{Quorum, Sid};
 use crate::waiting::{Applicant, Obstacle};
@@ -516,7 +518,16 @@ impl Shared {
     pub fn leader_info(&self, past: Option<&HistorySummary>, is_established: bool) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(past) = past else { return Bytes::from_static(&VERSION) };
-        let answer = compare_histories(&self.history, past, is_established);
+        // A leader has every transaction of its own epoch, so a later one is of another ensemble.
+        // That protects a learner that crashed before it recorded any commit.
+        let last = past.last.zxid;
+        let is_of_other_leader = is_established
+            && epoch_of(last) == self.current
+            && last > self.history.last_logged().max(epoch_zxid(self.current));
+        let answer = match is_of_other_leader && past.last_committed.is_none() {
+            true => HistoryMatch::Lacks,
+            false => compare_histories(&self.history, past, is_established),
+        };
         let (was_member, keeper_features) = (self.was_member(), self.keeper_features);
         LeaderInfo { was_member, is_established, answer, keeper_features }.encode()
     }

@@ -1527,6 +1527,56 @@ fn a_learner_keeps_what_is_committed() {
 }
 
 #[test]
+fn an_observer_keeps_its_commits_under_a_leader_that_was_not_established() {
+    let mut config = three();
+    let member =
+        Member { role: MemberRole::Observer, ..Member::participant("localhost", 2888, 3888) };
+    config.members.insert(Sid(4), member);
+    let held = Some(Milestone { zxid: z(2, 3), mark: Mark(7) });
+    let mut server = Server::member(4, &config, Durable { held, ..durable(z(2, 3), 2, 2) }, 500);
+    server.finds_leader();
+    server.link_up();
+    let (answer, keeper_features) = (HistoryMatch::Unknown, Features::NONE);
+    server.hears(leader_says(
+        5,
+        LeaderInfo { was_member: false, is_established: false, answer, keeper_features },
+    ));
+    server.done();
+    server.hears_plain(PacketKind::SNAP, z(1, 9));
+    server.give(Input::SnapshotReceived { link: server.dialled });
+    assert_eq!(server.hears(new_leader(5))[..2], ["close", "abandon"]);
+    assert_eq!(server.peer.last_logged(), z(2, 3));
+}
+
+#[test]
+fn a_learner_ahead_in_the_leaders_own_epoch_is_of_another_ensemble() {
+    for (last, is_refused) in [(z(3, 9), true), (z(3, 0), false), (z(2, 9), false)] {
+        let mut server = established(500);
+        let mut hello = info(PacketKind::FOLLOWERINFO, 2, 3);
+        let past = HistorySummary { last: Milestone::unmarked(last), ..HistorySummary::default() };
+        let learner = LearnerInfo {
+            sid: Some(2),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(0),
+            is_oxkeeper: true,
+            past: Some(past),
+            supports_leases: false,
+            supports_probes: false,
+        };
+        hello.data = Some(learner.encode());
+        server.give(Input::LinkUp { link: LinkId(2) });
+        server.peer.handle(server.now_ms, Input::Packet { link: LinkId(2), packet: hello });
+        let reply = std::iter::from_fn(|| server.peer.poll()).find_map(|output| match output {
+            Output::Peer(PeerStep::Send { packet, .. }) => {
+                LeaderInfo::decode(packet.data.as_deref())
+            }
+            _ => None,
+        });
+        assert_eq!(reply.unwrap().answer == HistoryMatch::Lacks, is_refused, "{last}");
+    }
+}
+
+#[test]
 fn a_tree_that_differs_is_replaced_once() {
     let mut server = serving();
     let asks =

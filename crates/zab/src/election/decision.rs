@@ -77,8 +77,18 @@ impl Election {
         self.backers.contains(&sid)
     }
 
+    /// Returns whether this server sent the vote before it was emptied or restored. Others may
+    /// still pass it on, and it would outrank a voter that has the data.
+    pub(super) fn is_for_lost_data(&self, vote: &Vote) -> bool {
+        vote.leader == self.me
+            && self.candidate.epoch == 0
+            && vote.peer_epoch > 0
+            && vote.zxid > self.candidate.zxid
+    }
+
     pub(super) fn is_refused(&self, vote: &Vote) -> bool {
-        self.refused.get(&vote.leader) == Some(&vote.zxid)
+        self.is_for_lost_data(vote)
+            || self.refused.get(&vote.leader) == Some(&vote.zxid)
             || self.restored.as_ref().is_some_and(|restored| restored.conflicts_with(vote))
     }
 

@@ -711,3 +711,11 @@ fn one_notification_of_each_server_is_remembered_before_the_start() {
     election.start(2000, SOUND);
     assert_eq!(elected(&mut election), None);
 }
+
+#[test]
+fn an_emptied_server_withdraws_the_vote_of_its_previous_process() {
+    let mut election = looking(2, Candidate { zxid: 0, epoch: 0, has_gap: false });
+    outputs(&mut election);
+    election.notification(1010, Sid(3), notification(Looking, 2, SOUND.zxid, 4, 1));
+    assert_eq!(sent(&mut election), [1, 3].map(|to| (to, Looking, 2, 0, 5, 0)));
+}

@@ -72,9 +72,8 @@ impl Following {
                     return Ok(());
                 }
                 // `committed-stays`, also under a ZooKeeper leader, which has not compared the
-                // histories. Observers are exempt: an observer master may lag behind the one that
-                // has fed this observer before.
-                if !self.is_observer
+                // histories.
+                if self.guards_commits()
                     && committed.is_some_and(|committed| committed.zxid > packet.zxid)
                 {
                     self.check_committed(shared, HistoryMatch::Lacks)?;
@@ -114,6 +113,12 @@ impl Following {
             _ => return Err("expected DIFF, TRUNC or SNAP from the leader"),
         }
         Ok(())
+    }
+
+    /// Whether this learner refuses a history that ends before its commits. An observer does so only
+    /// directly under an Oxkeeper leader: an observer master may lag behind the previous one.
+    fn guards_commits(&self) -> bool {
+        !self.is_observer || (self.is_upstream_oxkeeper && self.upstream.sid == self.leader)
     }
 
     /// Connects again and asks for a snapshot. The promise has counted already.
@@ -241,7 +246,7 @@ impl Following {
         }
         // This is the last moment to refuse. A snapshot is only staged so far, and the old files
         // still count if the role ends here (`staged-until-complete`).
-        if !self.is_observer {
+        if self.guards_commits() {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
         self.cut_tail(shared);
