@@ -541,6 +541,14 @@ pub fn write(
             to.snapshots().display()
         ));
     }
+    let initialize = to.log.join(oxkeeper_store::store::INITIALIZE);
+    if initialize.exists() {
+        restored.notes.push(format!(
+            "{} exists: with it, a restored member can roll back its whole ensemble. Delete it \
+             unless you intend that",
+            initialize.display()
+        ));
+    }
     // The snapshot is complete and verified before it replaces anything.
     let directory = to.snapshots();
     let failed = |error: std::io::Error| Failure::of_file(&directory, &error);

@@ -41,11 +41,12 @@ pub struct SnapshotStream {
 
 impl SnapshotStream {
     /// Streams the current state of a tree. Spills to the store once the tree has saved more than
-    /// `max_saved_bytes` for this stream.
+    /// `max_saved_bytes` for this stream, and fails if that leaves less than `min_free_bytes` there.
     pub fn begin(
         tree: Arc<impl SharedTree + 'static>,
         store: Arc<Mutex<Store>>,
         max_saved_bytes: usize,
+        min_free_bytes: u64,
         wait_for_room: WaitForRoom,
     ) -> Self {
         let view = tree.with_tree_mut(Tree::begin_view);
@@ -55,7 +56,14 @@ impl SnapshotStream {
         Self {
             zxid,
             digest,
-            chunks: Box::new(Chunks { source, store, max_saved_bytes, wait_for_room, spill: None }),
+            chunks: Box::new(Chunks {
+                source,
+                store,
+                max_saved_bytes,
+                min_free_bytes,
+                wait_for_room,
+                spill: None,
+            }),
         }
     }
 
@@ -150,6 +158,7 @@ struct Chunks<T: SharedTree> {
     source: Source<T>,
     store: Arc<Mutex<Store>>,
     max_saved_bytes: usize,
+    min_free_bytes: u64,
     wait_for_room: WaitForRoom,
     spill: Option<Spill>,
 }
@@ -177,6 +186,11 @@ impl<T: SharedTree> Chunks<T> {
         let Some(spill) = &mut self.spill else { return Ok(()) };
         for _ in 0..SPILLED_CHUNKS {
             let Some(chunk) = self.source.read()? else { break };
+            if spill.file.free_bytes().is_some_and(|free| free < self.min_free_bytes) {
+                return Err(io::Error::other(
+                    "the receiver is too slow, and dataDir has too little space for a temporary file",
+                ));
+            }
             spill.push(&chunk)?;
         }
         Ok(())

@@ -468,7 +468,8 @@ fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {
-        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, Box::new(|| true)).chunks
+        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, 0, Box::new(|| true))
+            .chunks
     };
     let files = || leader.disk.list(Path::new(DIRECTORY)).unwrap();
     let (writes, files_before) = (leader.disk.counts().writes, files());
@@ -483,6 +484,24 @@ fn a_slow_stream_blocks_no_other_and_spills_beyond_its_bound() {
     assert_eq!(files(), files_before, "a crash would leave no file behind");
     sent.extend(body(slow));
     assert!(sent == expected);
+}
+
+#[test]
+fn a_spill_leaves_the_required_space_free() {
+    let _turn = TURN.lock();
+    for (free_bytes, is_sent) in [(50 << 20, false), (150 << 20, true)] {
+        let (leader, tree) = (Leader::new(0, 0), locked_tree());
+        leader.disk.set_capacity(Some(free_bytes));
+        let mut stream = SnapshotStream::begin(
+            tree.clone(),
+            leader.store.clone(),
+            100_000,
+            100 << 20,
+            Box::new(|| true),
+        );
+        delete_all(&tree);
+        assert_eq!(stream.chunks.all(|chunk| chunk.is_ok()), is_sent);
+    }
 }
 
 fn delete_all(tree: &Arc<impl SharedTree>) {
@@ -505,7 +524,8 @@ fn a_stream_spills_while_its_learner_is_stalled() {
         false
     });
     assert!(
-        body(SnapshotStream::begin(tree, leader.store.clone(), 100_000, stall).chunks) == expected
+        body(SnapshotStream::begin(tree, leader.store.clone(), 100_000, 0, stall).chunks)
+            == expected
     );
 }
 
@@ -514,7 +534,8 @@ fn a_stream_ends_with_its_learner_or_its_tree() {
     let _turn = TURN.lock();
     let (leader, tree) = (Leader::new(0, 0), locked_tree());
     let begin = || {
-        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, Box::new(|| true)).chunks
+        SnapshotStream::begin(tree.clone(), leader.store.clone(), 100_000, 0, Box::new(|| true))
+            .chunks
     };
     drop(begin());
     assert!(!tree.with_tree(Tree::has_view));

@@ -160,6 +160,10 @@ pub trait DiskFile: Send + Sync {
     fn reports_errors_per_handle(&self) -> bool {
         true
     }
+    /// The available space of its file system, if that is known.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Whether the file is known to have no name any more.
     fn is_unlinked(&self) -> bool {
         false

@@ -277,6 +277,11 @@ impl DiskFile for RealFile {
         oxkeeper_kernel::files::reports_errors_per_handle()
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::fstatvfs(&self.0).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     fn is_unlinked(&self) -> bool {
         self.0.metadata().is_ok_and(|file| file.nlink() == 0)
     }

@@ -752,6 +752,11 @@ impl DiskFile for SimFile {
         })
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.disk.state();
+        Some(state.capacity_bytes?.saturating_sub(state.used_bytes()))
+    }
+
     fn reports_errors_per_handle(&self) -> bool {
         !self.disk.state().reports_errors_once
     }

@@ -26,6 +26,8 @@ const MAX_DOWNLOADS: usize = 4;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Once the tree holds this much of old znodes for a download, the rest goes to an unlinked file.
 const MAX_SAVED_BYTES: usize = 16 << 20;
+/// That file leaves this much space to the transaction log, or the download fails.
+const MIN_FREE_BYTES: u64 = 256 << 20;
 /// The pieces that may wait for the socket, which bounds both channels.
 const PIECES_AHEAD: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -118,6 +120,7 @@ impl Producer {
             dispatcher.clone(),
             services.store.clone(),
             MAX_SAVED_BYTES,
+            MIN_FREE_BYTES,
             wait,
         );
         let zxid = stream.zxid;
