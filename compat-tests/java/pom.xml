@@ -47,7 +47,7 @@
       <artifactId>commons-cli</artifactId>
       <version>1.5.0</version>
     </dependency>
-    <!-- The metrics provider whose names, labels and types tests/metrics.rs compares, in the last release of it
+    <!-- The metrics provider whose names, labels and types tests/monitoring/metrics.rs compares, in the last release of it
          that Maven's central repository has. It runs in the server of 3.9.6 above. -->
     <dependency>
       <groupId>org.apache.zookeeper</groupId>

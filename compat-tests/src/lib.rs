@@ -13,7 +13,9 @@
 
 pub mod background;
 pub mod c_library;
+mod cases;
 pub mod chronicle;
+pub mod client_security;
 pub mod connection;
 pub mod conversation;
 pub mod directory;
@@ -27,6 +29,7 @@ pub mod load;
 pub mod mask;
 pub mod network;
 pub mod porcupine;
+pub mod quorum_security;
 pub mod random;
 pub mod released;
 pub mod reload;

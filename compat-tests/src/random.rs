@@ -134,7 +134,7 @@ fn create(random: &mut Rng) -> Request {
             request::create_as(op::CREATE_CONTAINER, &path, data.as_deref(), &access, flags)
         }
         _ => {
-            // A negative TTL with another mode crashes a Java server (`tests/hazards.rs`).
+            // A negative TTL with another mode crashes a Java server (`tests/protocol/harmful_requests.rs`).
             let flags = [5, 6, 0, 9][random.weighted(&[8, 4, 1, 1])];
             let ttl_ms = if flags == 5 || flags == 6 {
                 [1_000_000, 1, 0, -1, 1 << 40][random.weighted(&[12, 0, 1, 1, 1])]

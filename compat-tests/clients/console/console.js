@@ -1,6 +1,6 @@
 // Tests the console in Chromium: it loads, updates, searches, opens and edits, interprets nothing as HTML, sends no
 // requests elsewhere, logs no errors, and passes an accessibility check. Arguments: what to test, the addresses of the
-// AdminServers, and a directory for screenshots. tests/console.rs makes what is tested.
+// AdminServers, and a directory for screenshots. tests/monitoring/console.rs makes what is tested.
 'use strict';
 const assert = require('node:assert');
 const path = require('node:path');

@@ -1,4 +1,4 @@
-// A JMX client for tests/collectors.rs. Each line of its input is `ACTION PORT [USER PASSWORD]`, and
+// A JMX client for tests/monitoring/collectors.rs. Each line of its input is `ACTION PORT [USER PASSWORD]`, and
 // each answer ends with a line `.`. A failure is the line `failed EXCEPTION`.
 //
 //     read     prints each attribute of ZooKeeper's beans: bean, name, type and value, with tabs

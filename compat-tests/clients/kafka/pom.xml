@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- The last Kafka that keeps its cluster in ZooKeeper, with its command line: `mvn dependency:copy-dependencies` on this file
-     lays out the class path of `compat-tests/tests/kafka.rs`. It builds nothing. -->
+     lays out the class path of `compat-tests/tests/clients/kafka.rs`. It builds nothing. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper</groupId>

@@ -20,7 +20,7 @@ pub const SCRIPTS: &[Script] = &[
 ];
 
 /// Omits createTTL with another mode and a negative TTL, which crashes a Java server
-/// (`tests/hazards.rs`).
+/// (`tests/protocol/harmful_requests.rs`).
 fn all_modes() -> Vec<Request> {
     let mut requests = Vec::new();
     for flags in [0, 1, 2, 3, 4, 5, 6, 7, 8, -1, 100, i32::MIN, i32::MAX] {

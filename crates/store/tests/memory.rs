@@ -1,7 +1,11 @@
 //! What is held of a log while a directory is opened, read and cut: a window, however long the log
 //! is. Bytes of memory are counted, so this file has one test.
 
-mod common;
+mod store {
+    pub mod common;
+}
+
+use store::common;
 
 use common::{directories, payload, shared};
 use oxkeeper_proto::{Milestone, Zxid};

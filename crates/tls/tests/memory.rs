@@ -1,6 +1,10 @@
 //! What an idle connection costs.
 
-mod common;
+mod tls {
+    pub mod common;
+}
+
+use tls::common;
 
 use common::context;
 use oxkeeper_tls::{Family, Phase, PortMode, Side};

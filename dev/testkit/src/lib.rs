@@ -9,10 +9,12 @@ mod layers;
 pub mod manual;
 pub mod ports;
 mod random;
+mod soak;
 mod wait;
 
 pub use directory::TemporaryDirectory;
 pub use guards::{ChildGuard, SetOnDrop};
 pub use layers::assert_layers;
 pub use random::{Rng, rng, seed};
+pub use soak::is_soak;
 pub use wait::{TIMEOUT, Wait, wait_for, wait_for_ok, wait_until};

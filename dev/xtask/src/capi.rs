@@ -62,7 +62,7 @@ const BINDING_HEADERS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Downloads the sources of third-party bindings, which `compat-tests/tests/capi_bindings.rs`
+/// Downloads the sources of third-party bindings, which `compat-tests/tests/clients/c_bindings.rs`
 /// compiles.
 pub fn fetch_bindings() -> Result<(), String> {
     for (program, script, package) in BINDING_HEADERS {

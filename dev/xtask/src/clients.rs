@@ -1,4 +1,4 @@
-//! Installs the real clients of `compat-tests/tests/clients.rs`. Each comes from its own
+//! Installs the real clients of `compat-tests/tests/clients/third_party.rs`. Each comes from its own
 //! package manager and is stored below the target directory.
 
 use std::fs;

@@ -1,6 +1,6 @@
 //! Searches and exports on directories that a model of a server has written. The model shares no
 //! code with the search, and writes what a real server does only by chance: fuzzy snapshots, holes
-//! and uncommitted tails. `compat-tests/tests/past.rs` has the real servers.
+//! and uncommitted tails. `compat-tests/tests/tools/history.rs` has the real servers.
 
 mod cases;
 mod server;

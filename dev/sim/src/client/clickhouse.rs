@@ -225,7 +225,7 @@ impl Speaker {
 
 #[cfg(test)]
 mod tests {
-    /// `tests/cluster.rs` has these seeds for situations that other requests would not lead to.
+    /// `tests/sim/cluster.rs` has these seeds for situations that other requests would not lead to.
     #[test]
     fn the_seeds_of_special_situations_are_without_the_dialect() {
         assert!(![83_287, 89_099].into_iter().any(super::is_in_run));

@@ -1,0 +1,31 @@
+//! Parameterised tests whose cases can be listed and run by name.
+
+/// Defines a module with one test for each case.
+///
+/// Each test calls the function with the case's full name, which suits `Ensemble::new`, followed by
+/// the case's arguments. CI runs the cases that are not ignored.
+///
+/// ```text
+/// cases!(kills_lose_no_write, kill_each_member, {
+///     oxkeeper_leader([Java39, Java39, ours()]),
+///     #[ignore = "soak"]
+///     java39_leader([ours(), ours(), Java39]),
+/// });
+/// ```
+#[macro_export]
+macro_rules! cases {
+    ($module:ident, $run:ident, {
+        $($(#[$attribute:meta])* $case:ident($($argument:expr),* $(,)?)),+ $(,)?
+    }) => {
+        mod $module {
+            use super::*;
+            $(
+                #[test]
+                $(#[$attribute])*
+                fn $case() {
+                    super::$run(concat!(module_path!(), "::", stringify!($case)), $($argument),*);
+                }
+            )+
+        }
+    };
+}

@@ -1,0 +1,35 @@
+//! The dialect of ClickHouse Keeper (`oxkeeper.clickhouse.enabled`).
+//!
+//! | module | content |
+//! |---|---|
+//! | `client` | a client of raw frames, which shares no code with the server |
+//! | `operations` | each operation, with ACLs, quotas, watches, audit log and limits |
+//! | `plain` | what other clients notice, beside Java; handshakes |
+//! | `operator` | `ftfl`, and a tree that was copied from Keeper |
+//! | `ensembles` | Java members, leaders without the dialect, and elections |
+//! | `real` | ClickHouse itself |
+//!
+//! CI runs a selection of the cases of `plain`, `ensembles` and `real`. `OXKEEPER_CASES=all` with
+//! `--include-ignored` runs all of them.
+
+mod client;
+mod ensembles;
+mod operations;
+mod operator;
+mod plain;
+mod real;
+
+use oxkeeper_compat_tests::ensemble::Plan;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject};
+
+const OPTION: &str = "oxkeeper.clickhouse.enabled";
+
+/// Starts a server that speaks the dialect.
+fn start(options: Options) -> Server {
+    Server::start(Subject::Oxkeeper, &options.line(OPTION, "true"))
+}
+
+/// Returns the plan of an ensemble in which all of our members speak the dialect.
+fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
+    Plan::new(voters, observers).with_sample_times().line(OPTION, "true")
+}

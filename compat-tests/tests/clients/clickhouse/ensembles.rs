@@ -1,0 +1,221 @@
+//! The dialect in ensembles: Java's members apply its writes, it is withdrawn under a leader that
+//! lacks it, and an election repeats none of its writes. A reload keeps it.
+
+use crate::clickhouse::client::*;
+use crate::clickhouse::operations::fill;
+use crate::clickhouse::operator::offered;
+use crate::clickhouse::{OPTION, plan, start};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Synchronisation, difference, run_fixed_cases, tree_of,
+};
+use oxkeeper_compat_tests::reload::reload;
+use oxkeeper_compat_tests::subject::Subject::{self, Java39, Oxkeeper};
+use oxkeeper_compat_tests::subject::{Options, applied_zxid};
+use oxkeeper_compat_tests::wire::{Request, op, request};
+
+/// Makes each kind of transaction that the dialect logs, and leaves three znodes.
+fn write_everything(ensemble: &Ensemble, member: usize, root: &str) {
+    let mut client = Client::clickhouse(ensemble.address(member));
+    let at = |path: &str| format!("{root}/{path}");
+    client.expect(ensure(root, "first"), root);
+    client.expect(ensure(root, "second"), root);
+    // These are logged as checks of znodes that do not exist.
+    client.expect(absent(&at("none/below"), -1), "ok");
+    client.expect(remove(&at("none"), 1), "ok");
+    client.expect(absent(root, -1), "-110");
+    client.expect(multi(&[ensure(&at("lost"), ""), remove(root, 1)]), "error 0, error -111");
+    let parts = [
+        ensure(&at("a"), ""),
+        ensure_as(&at("a/e"), "", 1),
+        remove(&at("a"), 2),
+        absent(&at("a"), -1),
+        ensure(&at("a"), "again"),
+        ensure(&at("a/b"), ""),
+        ensure_as(&at("e"), "", 1),
+    ];
+    assert!(client.ask(&multi(&parts)).starts_with("502 "));
+    // Nearly the largest removal, which must fit into the buffer of Java's learner.
+    fill(&mut client, &at("large"), 500);
+    client.expect(remove(&at("large"), 10_000), "ok");
+    client.expect(list(root, EPHEMERAL, false), "[e] of 2");
+    client.expect(request::bare(op::CLOSE_SESSION), "ok");
+}
+
+#[test]
+fn a_java_follower_applies_the_writes() {
+    const JAVA: usize = 1;
+    const LEADER: usize = 2;
+    let cases = vec![("restart".to_owned(), false), ("snapshot and directory".to_owned(), true)];
+    run_fixed_cases("Java follower", cases, &["restart"], |name, takes_snapshot| {
+        let plan = plan(&[Oxkeeper, Java39, Oxkeeper], &[Oxkeeper]);
+        let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan);
+        ensemble.start_led_by(LEADER);
+        let empty = ensemble.assert_same_everywhere();
+        let mut watcher = Client::plain(ensemble.address(JAVA));
+        watcher.expect(request::read(op::EXISTS, "/follower/a/b", true), "-101");
+        write_everything(&ensemble, 0, "/follower");
+        write_everything(&ensemble, LEADER, "/leader");
+        write_everything(&ensemble, 3, "/observer");
+        assert_eq!(watcher.events(), ["created /follower/a/b"]);
+        assert_eq!(ensemble.assert_same_everywhere(), empty + 9);
+
+        // It replays its own log, or begins anew, and gets what it has missed.
+        ensemble.kill(JAVA);
+        write_everything(&ensemble, 0, "/missed");
+        if takes_snapshot {
+            ensemble.remove_data(JAVA);
+        }
+        let mark = ensemble.log_positions();
+        ensemble.start(JAVA);
+        let expected = if takes_snapshot { Synchronisation::Snap } else { Synchronisation::Diff };
+        assert_eq!(ensemble.synchronisation(LEADER, JAVA, &mark), expected);
+        assert_eq!(ensemble.assert_same_everywhere(), empty + 12);
+        if takes_snapshot {
+            // Alone, Java has nothing but the files that our member has written.
+            let tree = tree_of(ensemble.address(0));
+            ensemble.terminate(0);
+            let mut java = ensemble.standalone(0, Java39);
+            java.spawn();
+            java.wait_until_serving();
+            let found = tree_of(java.address());
+            assert_eq!(difference(&tree, &found), None);
+        }
+    });
+}
+
+/// Kills the leader once the members 0 and `next` have the same history, so that `next` wins by its
+/// higher number.
+fn let_lead(ensemble: &mut Ensemble, next: usize) {
+    let leader = ensemble.wait_for_leader();
+    ensemble.wait_until("equal histories", || {
+        let zxids = [0, next].map(|member| applied_zxid(ensemble.address(member)));
+        zxids[0].is_some() && zxids[0] == zxids[1]
+    });
+    ensemble.kill(leader);
+    assert_eq!(ensemble.wait_for_leader(), next);
+}
+
+#[test]
+fn the_writes_are_withdrawn_under_a_leader_without_the_dialect() {
+    let cases = vec![("option off".to_owned(), Oxkeeper), ("Java".to_owned(), Java39)];
+    run_fixed_cases("leader", cases, &["option off"], |name, other: Subject| {
+        let plan = plan(&[Oxkeeper, other, Oxkeeper], &[]).own_line(1, OPTION, "false");
+        let mut ensemble = Ensemble::new(&format!("clickhouse leader {name}"), &plan);
+        ensemble.start_led_by(2);
+        let member = ensemble.address(0);
+        let (mut marked, mut plain) = (Client::clickhouse(member), Client::plain(member));
+        marked.expect(ensure("/a", ""), "/a");
+        // A member with the option off offers nothing, whoever leads.
+        Client::offered(ensemble.address(1), "-101").events();
+
+        let_lead(&mut ensemble, 1);
+        marked.expect_close();
+        if other == Oxkeeper {
+            plain.expect(set("/a", "its connection has outlasted the election"), "v1");
+        }
+        assert_eq!(offered(member), "filtered_list multi_read multi_watches");
+        let mut reader = Client::offered(member, READ_FLAGS);
+        reader.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
+        reader.expect(multi(&[request::create("/a/b", "")]), "1 /a/b");
+        reader.expect(multi(&[remove("/a", 2)]), "-5");
+        for write in [absent("/b", -1), ensure("/b", ""), remove("/a", 2)] {
+            Client::offered(member, READ_FLAGS).expect(write, "-6");
+        }
+
+        ensemble.start(2);
+        Client::offered(ensemble.address(2), READ_FLAGS).create(&["/a/c"]);
+        let_lead(&mut ensemble, 2);
+        Client::clickhouse(member).expect(remove("/a", 3), "ok");
+        ensemble.assert_same_everywhere();
+    });
+}
+
+/// Returns a write of an endless series, with its reply. A repeated, lost or overtaken write makes
+/// a later one fail, or shows in the sequential children of `root`.
+fn series(root: &str, number: usize) -> (Request, String) {
+    let (round, work) = (number / 4, format!("{root}/work"));
+    match number % 4 {
+        0 => (ensure(&work, ""), work),
+        1 => {
+            let entry = format!("{root}/log/{round}-");
+            let parts = [
+                absent(&format!("{work}/done"), -1),
+                ensure(&format!("{work}/done"), ""),
+                request::create_flags(&entry, 2),
+            ];
+            (multi(&parts), format!("501 ok, 502 {work}/done, 1 {entry}{round:010}"))
+        }
+        2 => (remove(&work, 2), "ok".to_owned()),
+        _ => (absent(&work, -1), "ok".to_owned()),
+    }
+}
+
+/// Kills the leader while a follower's client has writes in flight. Returns whether the client has
+/// kept its connection, so that these writes were answered across the election.
+fn write_through_an_election(ensemble: &mut Ensemble, root: &str) -> bool {
+    const IN_FLIGHT: usize = 64;
+    const KILLED_AT: usize = 200;
+    const WRITES: usize = 400;
+    let leader = ensemble.wait_for_leader();
+    let member = ensemble.address((leader + 1) % 3);
+    let mut client = Client::clickhouse(member);
+    client.create(&[root, &format!("{root}/log")]);
+    (0..IN_FLIGHT).for_each(|number| client.send(&series(root, number).0));
+    let (mut answered, first_epoch) = (0, client.zxid >> 32);
+    while answered < WRITES {
+        if answered + IN_FLIGHT < WRITES {
+            client.send(&series(root, answered + IN_FLIGHT).0);
+        }
+        if answered == KILLED_AT {
+            ensemble.kill(leader);
+        }
+        let (request, expected) = series(root, answered);
+        let Some(reply) = client.receive(request.op) else { break };
+        assert_eq!(reply, expected, "write {answered}");
+        answered += 1;
+    }
+    ensemble.wait_for_leader();
+    ensemble.start(leader);
+    ensemble.assert_same_everywhere();
+    let entries =
+        Client::plain(member).ask(&request::read(op::CHILDREN, &format!("{root}/log"), false));
+    let count = entries.split(' ').count();
+    let mut expected: Vec<String> =
+        (0..count).map(|round| format!("{round}-{round:010}")).collect();
+    expected.sort();
+    assert_eq!(entries, format!("[{}]", expected.join(" ")));
+    assert!(count >= answered / 4, "{count} entries after {answered} writes");
+    answered == WRITES && client.zxid >> 32 > first_epoch
+}
+
+#[test]
+fn writes_are_carried_out_once_across_an_election() {
+    let cases = vec![("one election".to_owned(), 1), ("ten elections".to_owned(), 10)];
+    run_fixed_cases("exactly once", cases, &["one election"], |name, wanted| {
+        let mut ensemble = Ensemble::new(&format!("clickhouse {name}"), &plan(&[Oxkeeper; 3], &[]));
+        ensemble.start_all();
+        // On a busy machine a member may let its clients go before there is a new leader. Such a
+        // round is checked, too, but proves less and does not count.
+        let kept = (0..wanted + 5)
+            .filter(|round| write_through_an_election(&mut ensemble, &format!("/round{round}")))
+            .take(wanted);
+        assert_eq!(kept.count(), wanted, "elections that a connection has outlasted");
+    });
+}
+
+#[test]
+fn a_reload_keeps_the_flags_of_a_connection_or_closes_it() {
+    let mut server = start(Options::usual());
+    let (mut marked, mut plain) =
+        (Client::clickhouse(server.address()), Client::plain(server.address()));
+    marked.expect(ensure("/a", ""), "/a");
+    reload(&server);
+    marked.expect(reads(&[exists("/none"), list("/a", ALL, false)]), "3 -101, 500 [] of 0");
+    marked.expect(remove("/a", 1), "ok");
+
+    server.options = server.options.clone().line(OPTION, "false");
+    server.write_configuration();
+    reload(&server);
+    marked.expect_close();
+    plain.expect(exists("/a"), "-101");
+}

@@ -1,0 +1,474 @@
+//! The operations of flags 0 to 5 on one server. The expected replies are those of ClickHouse
+//! Keeper, with ZooKeeper's rules for ACLs and quotas.
+
+use crate::clickhouse::client::*;
+use crate::clickhouse::start;
+use oxkeeper_compat_tests::ensemble::{difference, tree_of};
+use oxkeeper_compat_tests::subject::{Options, TemporaryDirectory};
+use oxkeeper_compat_tests::wire::{Request, acl, op, open, request};
+
+const READ: i32 = 1;
+const CREATE: i32 = 4;
+const DELETE: i32 = 8;
+
+fn without(path: &str, permission: i32) -> Request {
+    request::create_acl(path, &[acl(31 - permission, "world", "anyone")])
+}
+
+#[test]
+fn lists_are_filtered() {
+    let server = start(Options::usual().line("extendedTypesEnabled", "true"));
+    let mut client = Client::clickhouse(server.address());
+    client.create(&["/a", "/a/p"]);
+    client.expect(request::create_flags("/a/e", 1), "/a/e");
+    // Both have a mark in their ephemeralOwner, and belong to no session.
+    let container = request::create_as(op::CREATE_CONTAINER, "/a/c", None, &open(), 4);
+    client.expect(container, "/a/c v0");
+    client.expect(request::create_ttl("/a/t", &open(), 5, 1 << 30), "/a/t v0");
+    client.expect(list("/a", ALL, false), "[c e p t] of 4");
+    client.expect(list("/a", PERSISTENT, false), "[c p t] of 4");
+    client.expect(list("/a", EPHEMERAL, false), "[e] of 4");
+    client.expect(list("/a/p", EPHEMERAL, false), "[] of 0");
+    client.expect(list("/", PERSISTENT, false), "[a zookeeper] of 2");
+    client.expect(list("/none", ALL, false), "-101");
+    client.expect(list("/a", 3, false), "-8");
+}
+
+#[test]
+fn a_long_request_is_refused_by_its_header_with_its_limit() {
+    let server = start(Options::usual());
+    for (length, code, limit) in [
+        (2 << 20, op::SET_DATA, "greater than jute.maxbuffer=1048575"),
+        (33 << 20, op::MULTI_READ, "greater than 33554432, the limit for a ClickHouse multi-read"),
+    ] {
+        let mut client = Client::clickhouse(server.address());
+        client.announce(length, code);
+        client.expect_close();
+        server.wait_for_log(limit);
+    }
+}
+
+#[test]
+fn each_part_of_a_multi_read_answers_for_itself() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    client.create(&["/a", "/a/b"]);
+    let of = |path: &str| {
+        let children = |code| request::read(code, path, false);
+        let lists = [children(op::CHILDREN), children(op::CHILDREN2), list(path, EPHEMERAL, false)];
+        [[exists(path), get(path)].as_slice(), &lists].concat()
+    };
+    let found = "3 v0, 4 'd' v0, 8 [b], 12 [b] of 1, 500 [] of 1";
+    let missing = "3 -101, 4 -101, 8 -101, 12 -101, 500 -101";
+    client.expect(reads(&[of("/none"), of("/a")].concat()), &format!("{missing}, {found}"));
+    client.expect(reads(&[]), "");
+    // ClickHouse's largest batch.
+    client.expect(reads(&vec![exists("/none"); 10_000]), &vec!["3 -101"; 10_000].join(", "));
+
+    // The same request of another client has ZooKeeper's form.
+    let both = || reads(&[get("/none"), get("/a")]);
+    Client::plain(server.address()).expect(both(), "error -101, 4 'd' v0");
+    client.expect(both(), "4 -101, 4 'd' v0");
+}
+
+#[test]
+fn a_znode_is_checked_to_be_absent() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    client.create(&["/a"]);
+    client.expect(set("/a", "1"), "v1");
+    let before = tree_of(server.address());
+    for (path, version, expected) in [
+        ("/none", -1, "ok"),
+        ("/none/below", 3, "ok"),
+        ("/a", -1, "-110"),
+        ("/a", 1, "-110"),
+        ("/a", 0, "ok"),
+        ("/", -1, "-110"),
+    ] {
+        client.expect(absent(path, version), expected);
+        let part = if expected == "ok" { "501" } else { "error" };
+        client.expect(multi(&[absent(path, version)]), &format!("{part} {expected}"));
+    }
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+}
+
+#[test]
+fn a_znode_is_created_unless_it_exists() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    client.expect(ensure("/a", "first"), "/a");
+    client.expect(ensure_as("/a/e", "", 1), "/a/e");
+    let before = tree_of(server.address());
+    for (path, flags, expected) in [
+        ("/a", 0, "/a"),
+        ("/a", 1, "/a"),
+        ("/a/e", 0, "/a/e"),
+        ("/a/e/below", 0, "-108"),
+        ("/none/below", 0, "-101"),
+        ("/a/s", 2, "-8"),
+        ("/a/s", 3, "-8"),
+        ("relative", 0, "-8"),
+    ] {
+        client.expect(ensure_as(path, "second", flags), expected);
+        let part = if expected == path { "502" } else { "error" };
+        client.expect(multi(&[ensure_as(path, "second", flags)]), &format!("{part} {expected}"));
+    }
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    client.expect(get("/a"), "'first' v0");
+    client.expect(request::bare(op::CLOSE_SESSION), "ok");
+    Client::plain(server.address()).expect(exists("/a/e"), "-101");
+}
+
+#[test]
+fn a_subtree_is_removed_whole_or_not_at_all() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    let mut other = Client::plain(server.address());
+    client.create(&["/a", "/a/b", "/a/b/c", "/ab"]);
+    other.expect(request::create_flags("/a/e", 1), "/a/e");
+    let before = tree_of(server.address());
+    for (path, limit, expected) in [
+        ("/a", 3, "-111"),
+        ("/a/b", 1, "-111"),
+        ("/none", 1, "ok"),
+        ("/none/below", 1, "ok"),
+        ("/", 100, "-8"),
+        ("/zookeeper", 100, "-8"),
+        ("/zookeeper/quota", 100, "-8"),
+    ] {
+        client.expect(remove(path, limit), expected);
+        let part = if expected == "ok" { "503" } else { "error" };
+        client.expect(multi(&[remove(path, limit)]), &format!("{part} {expected}"));
+    }
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    client.expect(remove("/a", 4), "ok");
+    client.expect(list("/", ALL, false), "[ab zookeeper] of 2");
+    // The end of its former owner's session must not take the new znode along.
+    client.create(&["/a", "/a/e"]);
+    other.expect(request::bare(op::CLOSE_SESSION), "ok");
+    client.expect(exists("/a/e"), "v0");
+    // The limit has no sign.
+    client.expect(remove("/a", u32::MAX), "ok");
+    client.expect(exists("/a"), "-101");
+}
+
+#[test]
+fn the_parts_of_a_multi_see_earlier_ones_and_fail_together() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    client.create(&["/a", "/a/old", "/a/old/leaf"]);
+    let parts = [
+        ensure("/a", "ignored"),
+        ensure("/a/new", "1"),
+        ensure("/a/new", "2"),
+        request::create("/a/new/leaf", ""),
+        request::delete("/a/old/leaf", 0),
+        request::check("/a", 0),
+        remove("/a", 4),
+        absent("/a", -1),
+        remove("/a", 1),
+        ensure("/a", "again"),
+        set("/a", "set"),
+        absent("/a", 0),
+    ];
+    let before = tree_of(server.address());
+    let failing = [&parts[..], &[absent("/a", 1), ensure("/b", "")]].concat();
+    let errors = format!("{}error -110, error -2", "error 0, ".repeat(parts.len()));
+    client.expect(multi(&failing), &errors);
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+    client.expect(
+        multi(&parts),
+        "502 /a, 502 /a/new, 502 /a/new, 1 /a/new/leaf, 2 ok, 13 ok, 503 ok, 501 ok, 503 ok, \
+         502 /a, 5 v1, 501 ok",
+    );
+    client.expect(reads(&[get("/a"), list("/a", ALL, false)]), "4 'set' v1, 500 [] of 0");
+    // A removal ends with its own root, also where plain deletes stand around it.
+    client.create(&["/a/x", "/a/x/y", "/a/z"]);
+    let deletes = [request::delete("/a/x/y", -1), remove("/a/x", 1), request::delete("/a/z", -1)];
+    client.expect(multi(&deletes), "2 ok, 503 ok, 2 ok");
+}
+
+#[test]
+fn requests_see_writes_that_are_not_committed_yet() {
+    let server = start(Options::usual().line("forceSync", "yes"));
+    let mut client = Client::clickhouse(server.address());
+    let round = [
+        (ensure("/a", ""), "/a"),
+        (request::create("/a/b", ""), "/a/b"),
+        (ensure("/a/b/c", ""), "/a/b/c"),
+        (absent("/a/b/c", -1), "-110"),
+        (remove("/a", 2), "-111"),
+        (remove("/a", 3), "ok"),
+        (absent("/a/b", -1), "ok"),
+        (ensure("/a/b", ""), "-101"),
+    ];
+    let rounds = || round.iter().cycle().take(20 * round.len());
+    rounds().for_each(|(request, _)| client.send(request));
+    for (request, expected) in rounds() {
+        assert_eq!(client.receive(request.op).as_deref(), Some(*expected), "{request:?}");
+    }
+}
+
+#[test]
+fn acls_apply() {
+    for eager in ["false", "true"] {
+        let server = start(Options::usual().property("zookeeper.enableEagerACLCheck", eager));
+        let mut client = Client::clickhouse(server.address());
+        client.create(&["/a", "/b", "/closed", "/closed/there"]);
+        client.expect(without("/a/secret", READ), "/a/secret");
+        client.expect(without("/b/keeps", DELETE), "/b/keeps");
+        client.create(&["/b/keeps/child", "/b/free"]);
+        let closed = [acl(31 - CREATE - DELETE, "world", "anyone")];
+        client.expect(request::set_acl("/closed", &closed, -1), "v0");
+
+        client.expect(list("/a", ALL, false), "[secret] of 1");
+        client.expect(reads(&[get("/a/secret"), get("/a")]), "4 -102, 4 'd' v0");
+        let lists = [list("/a/secret", ALL, false), list("/a", EPHEMERAL, false)];
+        client.expect(reads(&lists), "500 -102, 500 -102");
+        lists.into_iter().for_each(|list| client.expect(list, "-102"));
+        let before = tree_of(server.address());
+        client.expect(ensure("/closed/there", ""), "/closed/there");
+        client.expect(multi(&[ensure("/closed/there", "")]), "502 /closed/there");
+        client.expect(absent("/a/secret", -1), "-110");
+        let refused = [
+            absent("/a/secret", 7),
+            ensure("/closed/new", ""),
+            remove("/closed/there", 10),
+            remove("/b", 10),
+        ];
+        for request in refused.clone() {
+            client.expect(request.clone(), "-102");
+            client.expect(multi(&[ensure("/c", ""), request]), "error 0, error -102");
+        }
+        assert_eq!(difference(&before, &tree_of(server.address())), None);
+
+        // As for a delete, only the parent's ACL counts.
+        client.expect(without("/b/leaf", DELETE), "/b/leaf");
+        client.expect(remove("/b/leaf", 1), "ok");
+        let own = [acl(31, "auth", "")];
+        let ensure_own = request::create_as(CREATE_IF_NOT_EXISTS, "/own", None, &own, 0);
+        client.expect(ensure_own.clone(), "-114");
+        client.expect(request::auth("digest", b"super:secret"), "ok");
+        client.expect(ensure_own, "/own");
+        Client::clickhouse(server.address()).expect(reads(&[get("/own")]), "4 -102");
+        client.expect(multi(&refused), "501 ok, 502 /closed/new, 503 ok, 503 ok");
+    }
+}
+
+#[test]
+fn quotas_apply() {
+    let server = start(Options::usual().line("enforceQuota", "true"));
+    let mut client = Client::clickhouse(server.address());
+    let (limits, usage) =
+        ("/zookeeper/quota/q/zookeeper_limits", "/zookeeper/quota/q/zookeeper_stats");
+    client.create(&["/q", "/zookeeper/quota/q"]);
+    let quota = "count=-1,bytes=-1=;byteHardLimit=10;countHardLimit=3";
+    client.expect(request::create(limits, quota), limits);
+    client.expect(request::create(usage, "count=0,bytes=0"), usage);
+    client.expect(ensure("/q/a", "more than ten bytes"), "-125");
+    client.expect(multi(&[ensure("/q/a", "12"), ensure("/q/a/b", "345")]), "502 /q/a, 502 /q/a/b");
+    client.expect(get(usage), "'count=3,bytes=6' v0");
+    client.expect(ensure("/q/c", ""), "-125");
+    client.expect(multi(&[ensure("/q/c", "")]), "error -125");
+    client.expect(ensure("/q/a", "what changes nothing needs no room"), "/q/a");
+    client.expect(remove("/q/a", 2), "ok");
+    client.expect(get(usage), "'count=1,bytes=1' v0");
+    client.expect(ensure("/q/c", ""), "/q/c");
+}
+
+#[test]
+fn reads_set_watches_and_writes_fire_them() {
+    let server = start(Options::usual());
+    let [mut writer, mut watcher] = [0; 2].map(|_| Client::clickhouse(server.address()));
+    writer.create(&["/a", "/b", "/c", "/d", "/e", "/f", "/unwatched"]);
+    let watch = |code, path| request::read(code, path, true);
+    watcher.ask(&reads(&[
+        watch(op::EXISTS, "/a"),
+        watch(op::DATA, "/b"),
+        watch(op::CHILDREN, "/c"),
+        watch(op::CHILDREN2, "/d"),
+        list("/e", EPHEMERAL, true),
+        get("/unwatched"),
+        watch(op::EXISTS, "/awaited"),
+        // As alone, these set no watch on a missing znode.
+        watch(op::DATA, "/none"),
+        list("/none", ALL, true),
+    ]));
+    watcher.expect(list("/f", PERSISTENT, true), "[] of 0");
+    let idle = [ensure("/a", ""), absent("/awaited", -1), absent("/c/x", -1), remove("/d/x", 1)];
+    writer.expect(multi(&idle), "502 /a, 501 ok, 501 ok, 503 ok");
+    assert_eq!(watcher.events(), [""; 0]);
+    for expected in [
+        "changed /a, changed /b, children /c, children /d, children /e, children /f, \
+         created /awaited",
+        "",
+    ] {
+        let sets = ["/a", "/b", "/unwatched"].map(|path| set(path, ""));
+        let created = ["/c/x", "/d/x", "/e/x", "/f/x", "/awaited", "/none", "/none/x"];
+        writer.ask(&multi(&[&sets[..], &created.map(|path| ensure(path, ""))].concat()));
+        assert_eq!(watcher.events().join(", "), expected);
+    }
+
+    // A plain client sees a removal as deletes, children first.
+    let mut plain = Client::plain(server.address());
+    writer.create(&["/c/x/y"]);
+    plain.expect(request::add_watch("/c", 1), "0");
+    plain.ask(&watch(op::CHILDREN, "/"));
+    writer.expect(remove("/c", 3), "ok");
+    assert_eq!(plain.events(), ["deleted /c/x/y", "deleted /c/x", "deleted /c", "children /"]);
+}
+
+#[test]
+fn the_audit_log_has_what_was_done() {
+    let mut server = start(Options::usual().line("audit.enable", "true"));
+    let mut client = Client::clickhouse(server.address());
+    for request in [
+        ensure("/a", ""),
+        ensure("/a", ""),
+        absent("/b", -1),
+        multi(&[ensure("/a", ""), ensure("/a/b", ""), set("/a", "x"), remove("/none", 1)]),
+        reads(&[get("/a"), list("/a", ALL, false)]),
+        ensure("/none/below", ""),
+        remove("/a", 1),
+        multi(&[ensure("/c", ""), absent("/a", -1)]),
+        remove("/a", 2),
+    ] {
+        client.ask(&request);
+    }
+    server.terminate();
+    let log = server.log();
+    let lines = log.lines().filter(|line| line.contains("session=0x") && line.contains("result="));
+    let shown = lines.map(|line| {
+        assert!(line.contains("\tuser=127.0.0.1\tip=127.0.0.1\t"), "{line}");
+        let value = |name: &str| line.split('\t').find_map(|field| field.strip_prefix(name));
+        ["operation=", "znode=", "result="].map(|name| value(name).unwrap_or("-")).join(" ")
+    });
+    let expected = [
+        "create /a success",
+        "create /a/b success",
+        "setData /a success",
+        "create /none/below failure",
+        "delete /a failure",
+        "multiOperation - failure",
+        "delete /a/b success",
+        "delete /a success",
+    ];
+    assert_eq!(shown.collect::<Vec<_>>(), expected);
+}
+
+/// Creates so many children with names of 1,000 bytes.
+pub fn fill(client: &mut Client, parent: &str, count: usize) {
+    client.create(&[parent]);
+    let creates: Vec<Request> =
+        (0..count).map(|n| ensure(&format!("{parent}/{n:01000}"), "")).collect();
+    creates.chunks(100).for_each(|chunk| assert!(client.ask(&multi(chunk)).starts_with("502 ")));
+}
+
+#[test]
+fn transactions_and_replies_are_bounded() {
+    let server = start(Options::usual());
+    let mut client = Client::clickhouse(server.address());
+    // Each of these removals fits into a transaction, and both together do not.
+    fill(&mut client, "/a", 400);
+    fill(&mut client, "/b", 400);
+    let (a, b) = (remove("/a", 10_000), remove("/b", 10_000));
+    client.expect(multi(&[a.clone(), b]), "error 0, error -111");
+    fill(&mut client, "/b/more", 400);
+    client.expect(remove("/b", 10_000), "-111");
+    client.expect(a, "ok");
+
+    // Only data that are copied count towards the limit of a reply.
+    for (bytes, count, is_cut) in
+        [(4000, 20_000, true), (4090, 10_000, false), (7000, 10_000, false), (1_000_000, 80, false)]
+    {
+        let path = format!("/{bytes}");
+        client.expect(request::create(&path, &"x".repeat(bytes)), &path);
+        let reply = client.ask(&reads(&vec![get(&path); count]));
+        let mut parts: Vec<&str> = reply.split(", ").collect();
+        assert_eq!(parts.len(), count);
+        parts.dedup();
+        let whole = format!("4 '{bytes} bytes' v0");
+        assert_eq!(parts, [whole.as_str(), "4 -127"][..=usize::from(is_cut)]);
+    }
+    client.expect(reads(&vec![get("/1000000"); 2200]), "-5");
+}
+
+#[test]
+fn only_multi_reads_of_the_dialect_may_exceed_the_buffer() {
+    let server = start(Options::usual());
+    let path = format!("/{}", "x".repeat(1000));
+    let long = reads(&vec![get(&path); 10_000]);
+    Client::clickhouse(server.address()).expect(long.clone(), &vec!["4 -101"; 10_000].join(", "));
+    Client::plain(server.address()).expect(long, "closed");
+    Client::clickhouse(server.address()).expect(reads(&vec![get(&path); 34_000]), "closed");
+    Client::clickhouse(server.address()).expect(ensure("/a", &"x".repeat(1 << 20)), "closed");
+    Client::plain(server.address()).expect(exists("/a"), "-101");
+}
+
+#[test]
+fn rate_limits_count_each_part_and_each_removed_znode() {
+    let directory = TemporaryDirectory::new();
+    let file = directory.path.join("rates");
+    let paths = ["/lists", "/reads", "/checks", "/creates", "/removals"];
+    let rules = paths.map(|path| format!("path {path} reads=20 writes=20 mode=count\n"));
+    std::fs::write(&file, rules.concat()).expect("writable");
+    let mut server =
+        start(Options::usual().line("oxkeeper.rateLimitsFile", &file.display().to_string()));
+    let mut client = Client::clickhouse(server.address());
+    client.create(&["/removals"]);
+    let children: Vec<Request> = (0..500).map(|n| ensure(&format!("/removals/{n}"), "")).collect();
+    client.ask(&multi(&children));
+    // The creates must not count against the rule for the removal.
+    server.terminate();
+    std::fs::remove_file(server.log_path()).expect("a log");
+    server.restart();
+    let mut client = Client::clickhouse(server.address());
+    for (path, request) in paths.into_iter().zip([
+        reads(&vec![list("/lists", ALL, false); 500]),
+        reads(&vec![exists("/reads"); 500]),
+        multi(&vec![absent("/checks", -1); 500]),
+        multi(&vec![ensure("/creates", ""); 500]),
+        remove("/removals", 1000),
+    ]) {
+        // The second request finds the rate used up.
+        client.ask(&request);
+        client.ask(&request);
+        server.wait_for_log(&format!("Rate limit exceeded for path {path}:"));
+    }
+}
+
+#[test]
+fn a_request_that_is_cut_short_changes_nothing() {
+    let server = start(Options::usual());
+    Client::plain(server.address()).create(&["/a"]);
+    let before = tree_of(server.address());
+    for whole in [
+        list("/a", ALL, false),
+        absent("/b", -1),
+        ensure("/b", ""),
+        remove("/a", 1),
+        multi(&[ensure("/b", ""), remove("/a", 1)]),
+        reads(&[exists("/a"), list("/a", ALL, false)]),
+    ] {
+        for length in 0..whole.body.len() {
+            let cut = Request { body: whole.body[..length].to_vec(), ..whole.clone() };
+            Client::clickhouse(server.address()).expect(cut, "-5");
+        }
+    }
+    // Neither kind of multi takes the parts of the other.
+    Client::clickhouse(server.address()).expect(reads(&[remove("/a", 1)]), "-5");
+    Client::clickhouse(server.address())
+        .expect(multi(&[remove("/a", 1), list("/a", ALL, false)]), "-5");
+    assert_eq!(difference(&before, &tree_of(server.address())), None);
+}
+
+#[test]
+fn the_operations_of_other_flags_are_unknown() {
+    let server = start(Options::usual());
+    for code in (497..=499).chain(504..=508).chain([997]) {
+        let mut client = Client::clickhouse(server.address());
+        client.expect(Request { op: code, ..request::delete("/a", -1) }, "-6");
+        client.expect_close();
+    }
+}

@@ -1,0 +1,122 @@
+//! What clients other than ClickHouse notice: nothing, whether the option is off or on.
+
+use crate::clickhouse::client::*;
+use crate::clickhouse::{OPTION, start};
+use oxkeeper_compat_tests::connection::{Connect, Connected, Connection, ReceiveError};
+use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::ensemble::run_fixed_cases;
+use oxkeeper_compat_tests::scripts::{self, Setup};
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, four_letter};
+use oxkeeper_compat_tests::wire::{Request, op, request};
+use oxkeeper_testkit::TIMEOUT;
+
+/// Sends the requests of the dialect, each on a connection of its own, with or without reading the
+/// flags first.
+fn attempt(server: &Server, reads_flags: bool) -> Vec<String> {
+    let mut client = Conversation::begin(server.address());
+    client.connect("a");
+    client.ask("a", &request::create("/a", ""));
+    let alone = [list("/a", ALL, true), absent("/b", -1), ensure("/b", ""), remove("/a", 1)];
+    let mut requests = alone.to_vec();
+    requests.extend((497..=499).map(|op| Request { op, ..reads(&[get("/a")]) }));
+    requests.extend(alone.iter().map(|part| multi(&[set("/a", ""), part.clone()])));
+    requests.extend([exists("/a"), list("/a", ALL, false)].map(|part| reads(&[part])));
+    requests.push(reads(&[get("/none"), request::read(op::DATA, "/a", true), get(FLAGS_PATH)]));
+    requests.extend([exists("/keeper"), exists(FLAGS_PATH), get("/keeper/api_version")]);
+    requests.push(request::read(op::CHILDREN2, "/", false));
+    requests.push(request::path(op::ALL_CHILDREN_NUMBER, "/"));
+    for (number, request) in requests.iter().enumerate() {
+        let name = format!("c{number}");
+        client.connect(&name);
+        if reads_flags {
+            client.ask(&name, &get(FLAGS_PATH));
+        }
+        if client.ask(&name, request).is_some_and(|reply| reply.header.error == -6) {
+            client.expect_close(&name);
+        } else {
+            client.ask("a", &set("/a", "no watch fires"));
+            client.drain(&name);
+        }
+    }
+    for request in [
+        request::read(op::DATA, FLAGS_PATH, true),
+        request::create("/keeper", "an application's own"),
+        get("/keeper"),
+        request::delete("/keeper", -1),
+        request::delete("/a", -1),
+    ] {
+        client.ask("a", &request);
+    }
+    client.finish();
+    assert!(!client.is_lost());
+    client.transcript
+}
+
+#[test]
+fn the_dialect_is_unknown_as_on_java_unless_it_is_on_and_asked_for() {
+    let [java, off] =
+        [Subject::Java39, Subject::Oxkeeper].map(|it| Server::start(it, &Options::usual()));
+    let on = start(Options::usual());
+    let unasked = attempt(&java, false);
+    assert_eq!(differences(&unasked, &attempt(&on, false)), [""; 0]);
+    assert_eq!(differences(&unasked, &attempt(&off, false)), [""; 0]);
+    assert_eq!(differences(&attempt(&java, true), &attempt(&off, true)), [""; 0]);
+    // Both take the word for the length of a frame. Java may close with a reset.
+    for server in [java, off] {
+        assert_eq!(four_letter(server.address(), b"ftfl").unwrap_or_default(), "");
+    }
+}
+
+/// `scripts.rs` compares the server without the option with Java.
+#[test]
+fn the_scripted_conversations_do_not_change_with_the_option() {
+    let cases = Setup::ALL.map(|setup| (format!("{setup:?}"), setup)).to_vec();
+    run_fixed_cases("scripts", cases, &["EnforceQuota"], |_, setup| {
+        let launch = || {
+            ["false", "true"].map(|value| {
+                let options = setup.options().line(OPTION, value);
+                Server::start_prepared(Subject::Oxkeeper, &options, |at| setup.prepare(at))
+            })
+        };
+        let mut servers = launch();
+        for script in scripts::all().into_iter().filter(|script| script.setup == setup) {
+            let [off, on] = servers.each_ref().map(|server| {
+                let mut client = Conversation::begin(server.address());
+                (script.run)(&mut client);
+                client.finish();
+                client.transcript
+            });
+            assert_eq!(differences(&off, &on), [""; 0], "{}", script.name);
+            if setup == Setup::Fresh {
+                servers = launch();
+            }
+        }
+    });
+}
+
+#[test]
+fn handshakes_of_later_versions_are_named_in_the_log() {
+    for is_on in [false, true] {
+        let options = Options::usual().line(OPTION, &is_on.to_string());
+        let server = Server::start(Subject::Oxkeeper, &options);
+        for (protocol_version, setting) in [
+            (10, "use_compression"),
+            (11, "use_xid_64"),
+            (12, "pass_opentelemetry_tracing_context"),
+        ] {
+            let connect = Connect { protocol_version, read_only: Some(1), ..Connect::default() };
+            let mut connection = Connection::open(server.address()).expect("a socket");
+            // From version 11 on, bytes follow that the length of the frame does not count.
+            connection.send(&[connect.frame(), vec![0; protocol_version as usize - 10]].concat());
+            let answer = connection.receive(TIMEOUT);
+            let version =
+                answer.map(|it| Connected::parse(&it).expect("readable").protocol_version);
+            let is_refused = is_on && protocol_version > 10;
+            assert_eq!(version, if is_refused { Err(ReceiveError::Closed) } else { Ok(0) });
+            let words = format!("requested protocol version {protocol_version},");
+            server.wait_until(format!("a line with {words:?} and {setting}"), || {
+                server.log().lines().any(|line| line.contains(&words) && line.contains(setting))
+            });
+        }
+    }
+}

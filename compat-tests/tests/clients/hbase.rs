@@ -1,0 +1,119 @@
+//! Runs HBase 2.6: two masters and two region servers on a local directory and one server of ours,
+//! the same on three members that are reloaded, and a cluster with Kerberos on a secure HDFS.
+//! `cargo xtask real hbase` and `cargo xtask real hbase-kerberos` download what these need and run
+//! them; CI does not.
+//!
+//! `OXKEEPER_ENSEMBLE_SUBJECT` runs them on Java's server, for comparison.
+
+mod cluster;
+mod secured;
+
+use std::net::SocketAddr;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use cluster::{Cluster, Settings, settings};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, ours};
+use oxkeeper_compat_tests::reload::reload_if_possible;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port};
+
+const ROLES: [(&str, &str); 2] = [
+    ("master", "org.apache.hadoop.hbase.master.HMaster"),
+    ("regionserver", "org.apache.hadoop.hbase.regionserver.HRegionServer"),
+];
+
+/// Settings that every process of HBase needs. `host` is the name of this machine for HBase.
+fn common(cluster: &Cluster, process: &str, host: &str) -> Settings {
+    let temporary = cluster.path(&format!("tmp-{process}")).display().to_string();
+    settings([
+        ("hbase.cluster.distributed", "true"),
+        ("hbase.tmp.dir", &temporary),
+        ("hbase.wal.provider", "filesystem"),
+        ("zookeeper.session.timeout", "6000"),
+        ("hbase.master.ipc.address", "127.0.0.1"),
+        ("hbase.regionserver.ipc.address", "127.0.0.1"),
+        ("hbase.master.hostname", host),
+        ("hbase.regionserver.hostname", host),
+        ("hbase.master.info.port", "-1"),
+        ("hbase.regionserver.info.port", "-1"),
+        ("hbase.client.registry.impl", "org.apache.hadoop.hbase.client.ZKConnectionRegistry"),
+    ])
+}
+
+/// Starts two masters and two region servers, and configures the client. Returns the names of the
+/// servers, too.
+fn start_cluster(members: &[SocketAddr]) -> (Cluster, Vec<String>) {
+    let quorum: Vec<String> = members.iter().map(ToString::to_string).collect();
+    let (mut cluster, mut names) = (Cluster::new("hbase", |_, _| Vec::new()), Vec::new());
+    let configure = |cluster: &Cluster, process: &str| {
+        let own = settings([
+            ("hbase.rootdir", &cluster.url("root")),
+            ("hbase.unsafe.stream.capability.enforce", "false"),
+            ("hbase.zookeeper.quorum", &quorum.join(",")),
+        ]);
+        [common(cluster, process, "127.0.0.1"), own].concat()
+    };
+    for (role, class) in ROLES {
+        for _ in 0..2 {
+            let port = free_port().to_string();
+            // The client names servers by their ports.
+            let own = settings([(&format!("hbase.{role}.port"), &port)]);
+            cluster.configure(&port, "hbase-site.xml", &[configure(&cluster, &port), own].concat());
+            cluster.start(&port, class, &["start"]);
+            names.push(port);
+        }
+    }
+    cluster.configure("client", "hbase-site.xml", &configure(&cluster, "client"));
+    (cluster, names)
+}
+
+#[test]
+#[ignore = "needs HBase: cargo xtask real hbase"]
+fn regions_and_the_master_role_move_when_servers_are_killed() {
+    let zookeeper = Server::start(ours(), &Options::default());
+    let (mut cluster, _) = start_cluster(&[zookeeper.address()]);
+    cluster.converse("Load", &[], |cluster, wish| {
+        cluster.kill(wish.split(' ').nth(1).expect("a port"))
+    });
+}
+
+/// The members are reloaded in turn all the while: when tables are made, rows are written, and
+/// HBase recovers from the loss of its servers, which it learns of by watches.
+#[test]
+#[ignore = "needs HBase: cargo xtask real hbase"]
+fn regions_are_served_without_a_disconnect_while_members_are_reloaded() {
+    /// Time between two reloads. A new leader gives every session its whole timeout again, and the
+    /// sessions of killed servers must expire.
+    const INTERVAL: Duration = Duration::from_secs(8);
+    let mut ensemble = Ensemble::new("hbase reloads", &Plan::new(&[Subject::Oxkeeper; 3], &[]));
+    ensemble.start_led_by(2);
+    let (mut cluster, names) = start_cluster(&ensemble.addresses());
+    let (stop, stopped) = mpsc::channel::<()>();
+    let reloads = std::thread::scope(|scope| {
+        let ensemble = &ensemble;
+        let reloader = scope.spawn(move || {
+            let mut reloads = 0;
+            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let process = ensemble.members[reloads % 3].server.process_id();
+                reloads += usize::from(reload_if_possible(process));
+            }
+            reloads
+        });
+        let stop = stop;
+        cluster.converse("Load", &[], |cluster, wish| {
+            cluster.kill(wish.split(' ').nth(1).expect("a port"))
+        });
+        drop(stop);
+        reloader.join().expect("no reload has failed")
+    });
+    println!("{reloads} reloads");
+    assert!(reloads >= 3, "HBase was done after {reloads} reloads");
+    for name in names {
+        let log = cluster.log(&name);
+        assert!(log.contains("Session establishment complete"), "{name} logs no connections");
+        // What the Java client logs when it gives up a connection.
+        let lost: Vec<&str> =
+            log.lines().filter(|line| line.contains("Attempting reconnect")).collect();
+        assert_eq!(lost, [""; 0], "{name} has lost a connection");
+    }
+}

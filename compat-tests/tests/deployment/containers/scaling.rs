@@ -1,0 +1,176 @@
+//! Changes `members` while clients write. After each end of pods, the next pod starts only when
+//! further writes have been acknowledged, so a change that stops writes never ends.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use oxkeeper_client::CreateMode;
+use oxkeeper_compat_tests::ensemble::run_fixed_cases;
+use oxkeeper_compat_tests::subject::four_letter;
+use oxkeeper_driver::{Acl, ZooKeeper};
+use oxkeeper_testkit::{SetOnDrop, TIMEOUT};
+
+use crate::containers::cluster::{Cluster, MAX_PODS, POLL};
+use crate::containers::helm::Manifests;
+
+const SESSION_TIMEOUT_MS: i32 = 10_000;
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// Installs or upgrades the release with so many members.
+    Members(usize),
+    /// The same with one more value.
+    MembersWith(usize, &'static str),
+    /// The same from or to fewer than three members, which need each other for a quorum.
+    Few(usize),
+    /// The same with the manifests of the chart 0.1.0.
+    FirstChart(usize),
+    /// Makes this pod the leader.
+    Lead(usize),
+    /// The node of this pod fails.
+    Kill(usize),
+    /// Deletes the volume of a pod that does not run.
+    Empty(usize),
+}
+use Step::{Empty, Few, FirstChart, Kill, Lead, Members, MembersWith};
+
+/// All six changes.
+const ROUND: [usize; 6] = [4, 5, 3, 5, 4, 3];
+
+fn cases() -> Vec<(String, Vec<Step>)> {
+    let round = |between: &dyn Fn(usize, usize) -> Vec<Step>| -> Vec<Step> {
+        let before = [3].into_iter().chain(ROUND);
+        let steps = before.zip(ROUND).flat_map(|(from, to)| [between(from, to), vec![Members(to)]]);
+        [Members(3)].into_iter().chain(steps.flatten()).collect()
+    };
+    let cases = [
+        ("short", vec![Members(3), Members(5), Lead(4), Members(3), Members(4)]),
+        ("onto old volumes, the last pod leads", round(&|from, _| vec![Lead(from - 1)])),
+        (
+            "onto empty volumes, the pod that is replaced first leads",
+            round(&|from, to| (from..to).map(Empty).chain([Lead(from.min(to) - 1)]).collect()),
+        ),
+        (
+            "a surplus pod has failed",
+            vec![Members(5), Lead(0), Kill(4), Members(3), Members(5), Kill(4), Members(4)],
+        ),
+        (
+            "two of five lose their disks",
+            vec![Members(3), Members(5), Kill(0), Kill(1), Empty(0), Empty(1), Members(5)],
+        ),
+        ("down to one and back", vec![Members(3), Few(2), Few(1), Few(2), Members(3)]),
+        ("upgrade of five", vec![FirstChart(5), Lead(3), Members(5), Members(3)]),
+        (
+            "upgrade, rollback, upgrade",
+            vec![FirstChart(3), Members(3), FirstChart(3), Members(3), Members(5)],
+        ),
+        (
+            "qualified names",
+            vec![Members(4), MembersWith(4, "clusterDomain=cluster.local"), Members(3)],
+        ),
+    ];
+    cases.into_iter().map(|(name, steps)| (name.to_owned(), steps)).collect()
+}
+
+fn render(members: usize, more: &str) -> Manifests {
+    let values = format!("members: {members}\noptions: {{4lw.commands.whitelist: [srvr, rqld]}}");
+    Manifests::render(&values, &["--set", more])
+}
+
+/// Returns the manifests of the chart 0.1.0, with a list of this length.
+fn of_first_chart(members: usize) -> Manifests {
+    let mut manifests = Manifests::of_first_chart();
+    let set = manifests.0.iter_mut().find(|object| object["kind"] == "StatefulSet");
+    let set = &mut set.expect("a StatefulSet")["spec"];
+    set["replicas"] = members.into();
+    let line = |at| format!("server.{}=oxkeeper-{at}.oxkeeper-members:2888:3888;2181 ", at + 1);
+    let variables = set["template"]["spec"]["containers"][0]["env"].as_array_mut().expect("a list");
+    assert_eq!(variables[0]["name"], "ZOO_SERVERS");
+    variables[0]["value"] = (0..members).map(line).collect::<String>().into();
+    variables.push(serde_json::json!({"name": "ZOO_4LW_COMMANDS_WHITELIST", "value": "srvr,rqld"}));
+    manifests
+}
+
+/// Creates znodes through one member, and notes those that are acknowledged.
+fn write(address: &str, acknowledged: &Mutex<BTreeSet<String>>, is_over: &AtomicBool) {
+    let connect = || ZooKeeper::connect(address, SESSION_TIMEOUT_MS).expect("an address");
+    let mut client = connect();
+    for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let state = client.wait_connected(WRITE_INTERVAL);
+        let path = format!("/{address}-{number}");
+        if state.is_over() {
+            client = connect();
+        } else if state.is_connected() {
+            if client.create(&path, None, &Acl::open(), CreateMode::PERSISTENT, -1).is_ok() {
+                acknowledged.lock().expect("no panic").insert(path[1..].to_owned());
+            }
+            thread::sleep(WRITE_INTERVAL);
+        }
+    }
+}
+
+fn assert_present(cluster: &Cluster, acknowledged: &BTreeSet<String>) {
+    for ordinal in cluster.ordinals() {
+        let address = cluster.address(ordinal, 2181).to_string();
+        let client = ZooKeeper::connect(&address, SESSION_TIMEOUT_MS).expect("an address");
+        assert!(client.wait_connected(TIMEOUT).is_connected(), "{}", cluster.logs());
+        client.sync("/").expect("a leader");
+        let names = BTreeSet::from_iter(client.children("/", false).expect("the root").0);
+        let lost: Vec<_> = acknowledged.difference(&names).collect();
+        assert!(lost.is_empty(), "pod {ordinal} lacks {lost:?}: {}", cluster.logs());
+    }
+}
+
+fn run(steps: &[Step]) {
+    let (mut cluster, begun) = (Cluster::new(), Instant::now());
+    let (acknowledged, is_over) = (Mutex::new(BTreeSet::new()), AtomicBool::new(false));
+    let count = || acknowledged.lock().expect("no panic").len();
+    let await_writes = |cluster: &Cluster| {
+        // Each writer may have been answered just before.
+        let enough = count() + MAX_PODS + 1;
+        assert!(POLL.holds(|| count() >= enough), "writes have stopped: {}", cluster.logs());
+    };
+    thread::scope(|scope| {
+        let _ends_writers = SetOnDrop(&is_over);
+        for ordinal in 0..MAX_PODS {
+            let (address, acknowledged, is_over) =
+                (cluster.address(ordinal, 2181).to_string(), &acknowledged, &is_over);
+            scope.spawn(move || write(&address, acknowledged, is_over));
+        }
+        for step in steps {
+            println!("{step:?}, after {} writes and {:.1?}", count(), begun.elapsed());
+            match *step {
+                Members(members) => cluster.apply(&render(members, ""), await_writes),
+                MembersWith(members, value) => cluster.apply(&render(members, value), await_writes),
+                Few(members) => cluster.apply(&render(members, ""), |_| ()),
+                // A leader of that chart refuses members that have reconfigured, so a rollback may
+                // pause writes.
+                FirstChart(members) => cluster.apply(&of_first_chart(members), |_| ()),
+                Lead(ordinal) => POLL.until(format!("pod {ordinal} leads"), || {
+                    let ask = |word| four_letter(cluster.address(ordinal, 2181), word);
+                    let _ = ask(b"rqld");
+                    ask(b"srvr").is_ok_and(|answer| answer.contains("Mode: leader"))
+                }),
+                Kill(ordinal) => cluster.kill(ordinal),
+                Empty(ordinal) => drop(fs::remove_dir_all(cluster.volume("data", ordinal))),
+            }
+            await_writes(&cluster);
+            if !matches!(step, Lead(_) | Kill(_) | Empty(_)) {
+                cluster.await_voters();
+                let so_far = acknowledged.lock().expect("no panic").clone();
+                assert_present(&cluster, &so_far);
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn helm_changes_the_number_of_members_while_clients_write() {
+    run_fixed_cases("scaling", cases(), &["short"], |_, steps| run(&steps));
+}

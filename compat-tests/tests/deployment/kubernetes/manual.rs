@@ -1,0 +1,42 @@
+//! Reads the commands of the manual's page on Kubernetes, so that scenarios run them as printed.
+
+use std::fs;
+
+use crate::kubernetes::shell::Shell;
+
+const PAGE: &str = "docs/operate/kubernetes.md";
+
+/// An `sh` block, with the `text` block that follows it, if any.
+pub struct Block {
+    script: String,
+    expected: String,
+}
+
+pub fn blocks(heading: &str) -> Vec<Block> {
+    let page = fs::read_to_string(PAGE).expect(PAGE);
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
+    let section = rest.split("\n## ").next().unwrap_or_default();
+    let mut blocks: Vec<Block> = Vec::new();
+    for fenced in section.split("```").skip(1).step_by(2) {
+        match (fenced.split_once('\n'), blocks.last_mut()) {
+            (Some(("sh", script)), _) => {
+                blocks.push(Block { script: script.into(), expected: String::new() })
+            }
+            (Some(("text", expected)), Some(block)) => block.expected = expected.into(),
+            _ => {}
+        }
+    }
+    assert!(!blocks.is_empty(), "the section {heading:?} has no commands");
+    blocks
+}
+
+impl Block {
+    /// Runs the commands in the scenario's own directory, and checks their output.
+    pub fn run(&self, shell: Shell) {
+        let script = self.script.replace("packaging/helm/oxkeeper", "~/chart");
+        let output = shell.run(&format!("mkdir -p {0}; cd {0}\n{script}", shell.namespace));
+        for part in self.expected.lines().flat_map(|line| line.split("...")) {
+            assert!(output.contains(part.trim()), "`{script}` did not print {part:?}:\n{output}");
+        }
+    }
+}

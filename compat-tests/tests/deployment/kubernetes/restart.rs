@@ -1,0 +1,33 @@
+//! Scenarios that restart pods and lose volumes.
+
+use crate::kubernetes::release::Release;
+use crate::kubernetes::volumes;
+
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn pods_and_a_volume() {
+    let release = Release::install("restart", 3);
+    release.check_tools("ip");
+    release.roll();
+    release.run("delete the leader", &format!("kubectl delete pod {}", release.leader()));
+    release.run("delete all pods", "kubectl delete pods --all");
+
+    // The first server is the one that may found an ensemble, so its loss is the riskiest.
+    let volume = volumes::volume_of(release.shell, "zk-0");
+    release.run("delete a volume", "kubectl delete pvc/data-zk-0 pod/zk-0");
+    assert_ne!(volumes::volume_of(release.shell, "zk-0"), volume);
+}
+
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn minority_missing() {
+    let release = Release::install("minority", 5);
+    // If the last two left the voters when they stopped, the remaining pods would have no quorum.
+    let missing = ["zk-0", "zk-1"];
+    release.step("restart all pods, two of five late", || {
+        missing.iter().for_each(|pod| volumes::take_offline(release.shell, pod));
+        release.shell.run("kubectl delete pods --all");
+        release.check(3, 5);
+        missing.iter().for_each(|pod| volumes::bring_online(release.shell, pod));
+    });
+}

@@ -1,0 +1,29 @@
+//! Scenarios that change the number of members. A pod that returns finds its old volume.
+
+use crate::kubernetes::release::Release;
+
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn three_five_three() {
+    let release = Release::install("scale-five", 3);
+    release.scale(5);
+    release.scale(3);
+}
+
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn three_one_three() {
+    let release = Release::install("scale-one", 3);
+    release.scale(1);
+    release.scale(3);
+}
+
+/// In both steps up, the new and empty servers are a majority of the new size.
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn one_three_seven_one() {
+    let release = Release::install("scale-seven", 1);
+    release.scale(3);
+    release.scale(7);
+    release.scale(1);
+}

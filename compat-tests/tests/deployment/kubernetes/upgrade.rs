@@ -1,0 +1,27 @@
+//! The upgrade from the chart and the image of 0.2.0.
+
+use oxkeeper_driver::Security;
+
+use crate::kubernetes::release::{Namespace, Release};
+
+const MEMBERS: usize = 5;
+
+#[test]
+#[ignore = "needs `cargo xtask real kubernetes`"]
+fn from_the_previous_release() {
+    // Beyond three members, servers of 0.2.0 leave the voters when they stop.
+    let arguments = format!("./previous-chart --set members={MEMBERS}");
+    let release = Release::install_with(Namespace::new("upgrade"), &arguments, Security::default());
+    assert_version(&release, "0.2.0");
+    release.run("upgrade", "helm upgrade zk ./chart --reuse-values");
+    assert_version(&release, env!("CARGO_PKG_VERSION"));
+    release.run("roll back", "helm rollback zk");
+    assert_version(&release, "0.2.0");
+}
+
+fn assert_version(release: &Release, version: &str) {
+    for index in 0..MEMBERS {
+        let banner = release.shell.run(&format!("kubectl exec zk-{index} -- oxkeeper --version"));
+        assert!(banner.starts_with(&format!("oxkeeper {version}")), "zk-{index}: {banner}");
+    }
+}

@@ -1,0 +1,357 @@
+//! Ensembles and data directories shared with the real servers of ZooKeeper 3.4 to 3.7.
+//!
+//! CI runs two cases with 3.4.14. `OXKEEPER_CASES=3.5.10` runs all cases of one release, as the
+//! soak does; that needs `cargo xtask prerequisites old-java kdc`.
+
+mod requests;
+
+use std::time::Duration;
+
+use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, Plan, Synchronisation, Tree, difference, received_synchronisations,
+    run_fixed_cases, tree_of,
+};
+use oxkeeper_compat_tests::load::ReadSession;
+use oxkeeper_compat_tests::quorum_security::{Protection, Secrets};
+use oxkeeper_compat_tests::reload::reload;
+use oxkeeper_compat_tests::subject::Subject::{Old, Oxkeeper};
+use oxkeeper_compat_tests::subject::{OldRelease, Options, Server, Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::writer::{
+    Deposed, SequentialWriter, assert_consistent, assert_present, depose_with_a_tail,
+};
+use requests::{
+    close, close_large_session, container, succeed, write_classic, write_containers, write_create2,
+};
+
+const OPTION: &str = "oxkeeper.compatibleWith";
+
+type Case = fn(&str, OldRelease);
+
+#[test]
+fn old_releases_share_ensembles_and_files_with_ours() {
+    use OldRelease::{V3_4_6, V3_4_14, V3_7_2};
+    let (all, only_3_4, with_sasl) = (V3_4_6..=V3_7_2, V3_4_6..=V3_4_14, V3_4_14..=V3_7_2);
+    let table: [(&str, _, Case); 13] = [
+        ("migration", &all, |name, old| migrate(name, old, None)),
+        ("migration with DIGEST-MD5", &with_sasl, |name, old| {
+            migrate(name, old, Some(Protection::Digest));
+        }),
+        ("migration with Kerberos", &with_sasl, |name, old| {
+            migrate(name, old, Some(Protection::Kerberos));
+        }),
+        ("DIFF and SNAP as leader", &all, |name, old| catch_up(name, old, Old(old), Oxkeeper)),
+        ("DIFF and SNAP as learner", &all, |name, old| catch_up(name, old, Oxkeeper, Old(old))),
+        ("TRUNC as leader", &all, |name, old| truncate(name, old, Old(old), Oxkeeper)),
+        ("TRUNC as learner", &all, |name, old| truncate(name, old, Oxkeeper, Old(old))),
+        ("snapshot of an idle leader", &all, rejoin_after_idle_snapshot),
+        ("files from before the option", &all, start_on_earlier_files),
+        ("follower without the option", &only_3_4, report_follower),
+        ("quorum without the option", &only_3_4, recover_quorum),
+        ("leader without the option", &only_3_4, forward_without_option),
+        ("containers from before the option", &only_3_4, withhold_containers),
+    ];
+    let mut cases = Vec::new();
+    for old in OldRelease::ALL {
+        let chosen = table.iter().filter(|(_, releases, _)| releases.contains(&old));
+        cases.extend(
+            chosen.map(|(name, _, run)| (format!("{}: {name}", old.version()), (old, run))),
+        );
+    }
+    let in_ci = ["3.4.14: migration", "3.4.14: follower without the option"];
+    run_fixed_cases("old release", cases, &in_ci, |name, (old, run)| run(name, old));
+}
+
+/// A plan without the option.
+fn plan(voters: &[Subject], observers: &[Subject]) -> Plan {
+    // A 3.4 member may never have written a snapshot.
+    Plan::new(voters, observers)
+        .line("snapshot.trust.empty", "true")
+        .line("extendedTypesEnabled", "true")
+}
+
+fn set_option(server: &mut Server, old: OldRelease) {
+    server.options.lines.push((OPTION.to_owned(), old.line().to_owned()));
+    server.write_configuration();
+}
+
+fn replace(ensemble: &mut Ensemble, index: usize, subject: Subject) {
+    ensemble.terminate(index);
+    ensemble.replace_program(index, subject);
+    ensemble.start(index);
+    ensemble.wait_for_leader();
+    ensemble.all_members().into_iter().for_each(|index| ensemble.wait_until_serving(index));
+}
+
+/// Writes through a member whatever its program accepts, below paths that begin with `root`.
+fn write_through(ensemble: &Ensemble, index: usize, old: OldRelease, root: &str) {
+    let address = ensemble.address(index);
+    write_classic(address, &format!("{root}-classic"));
+    if ensemble.members[index].server.subject == Oxkeeper {
+        write_create2(address, &format!("{root}-create2"));
+        write_containers(address, &format!("{root}-containers"), old.line() == "3.4");
+    }
+}
+
+/// Starts a member, and returns how it has caught up.
+fn start_and_catch_up(ensemble: &mut Ensemble, index: usize) -> Vec<Synchronisation> {
+    let mark = ensemble.log_positions();
+    ensemble.start(index);
+    let mut kinds = received_synchronisations(&ensemble.log_since(index, &mark));
+    // Our server logs SNAP and TRUNC twice: in its own words, and in Java's.
+    kinds.dedup();
+    kinds
+}
+
+fn health(ensemble: &Ensemble, index: usize) -> String {
+    let mut address = ensemble.address(index);
+    address.set_port(8080);
+    oxkeeper_compat_tests::http::get_at(address, "/api/health")
+        .map(|it| it.text())
+        .unwrap_or_default()
+}
+
+/// Replaces all members under load, followers first, and rolls back in the same way.
+fn migrate(name: &str, old: OldRelease, protection: Option<Protection>) {
+    let plan = plan(&[Old(old); 3], &[]).line(OPTION, old.line()).line("snapCount", "100");
+    let (mut ensemble, secrets) =
+        Secrets::prepare(name, plan, protection.unwrap_or(Protection::Digest));
+    if let Some(protection) = protection {
+        secrets.protect(&mut ensemble, protection);
+    }
+    ensemble.start_led_by(2);
+    let mut owner = ReadSession::open(ensemble.address(0));
+    succeed(&mut owner, &[request::create_flags("/step-owned", 1)]);
+    let shape = Shape { clients: 3, pause: Duration::from_millis(30), ..Shape::default() };
+    let load = RecordedLoad::begin(&ensemble.addresses(), &shape);
+    load.wait_for(30, "ZooKeeper serves");
+    for subject in [Oxkeeper, Old(old)] {
+        let mut order = ensemble.voters();
+        let leader = ensemble.wait_for_leader();
+        order.sort_by_key(|index| *index == leader);
+        for index in order {
+            replace(&mut ensemble, index, subject);
+            owner.reopen(ensemble.address(index));
+            for through in ensemble.voters() {
+                // These reads also keep the session alive: it sends no pings.
+                assert!(owner.exists("/step-owned"));
+                write_through(
+                    &ensemble,
+                    through,
+                    old,
+                    &format!("/step-{subject}-{index}-{through}"),
+                );
+            }
+            load.wait_for(30, "a member is replaced");
+            // The load changes the rest of the tree meanwhile.
+            let steps = |index| -> Tree {
+                assert!(owner.exists("/step-owned"));
+                let tree = tree_of(ensemble.address(index)).into_iter();
+                tree.filter(|(path, _)| path.starts_with("/step-")).collect()
+            };
+            let [first, others @ ..] = [0, 1, 2].map(steps);
+            assert_eq!(others.map(|other| difference(&first, &other)), [None, None]);
+        }
+    }
+    close(owner);
+    assert_consistent(&ensemble, load);
+}
+
+/// A follower and an observer catch up after a short absence, and with empty directories.
+fn catch_up(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
+    let plan = plan(&[learner, leader, leader], &[learner]).line(OPTION, old.line());
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    for (kind, index) in [Synchronisation::Diff, Synchronisation::Snap]
+        .into_iter()
+        .flat_map(|kind| [(kind, 0), (kind, 3)])
+    {
+        let root = format!("/{kind:?}-{index}");
+        write_through(&ensemble, index, old, &format!("{root}-before"));
+        ensemble.wait_until_logged(index, format!("{root}-before").as_bytes());
+        ensemble.terminate(index);
+        if kind == Synchronisation::Snap {
+            ensemble.remove_data(index);
+        }
+        let mut owner = ReadSession::open(ensemble.address(2));
+        succeed(&mut owner, &[request::create_flags(&format!("{root}-owned"), 1)]);
+        write_through(&ensemble, 2, old, &format!("{root}-meanwhile"));
+        assert_eq!(start_and_catch_up(&mut ensemble, index), [kind], "{root}");
+        ensemble.assert_same_everywhere();
+        close(owner);
+    }
+    let mark = ensemble.log_positions();
+    close_large_session(ensemble.address(2), "/large");
+    ensemble.assert_same_everywhere();
+    assert_eq!(received_synchronisations(&ensemble.log_since(0, &mark)), [], "it stayed");
+    // The follower leads with the files that it has received.
+    ensemble.kill(1);
+    write_classic(ensemble.address(2), "/last");
+    [2, 0].into_iter().for_each(|index| ensemble.kill(index));
+    ensemble.spawn(0);
+    ensemble.start(1);
+    assert_eq!(ensemble.wait_for_leader(), 0);
+    ensemble.wait_until_serving(3);
+    ensemble.assert_same_everywhere();
+}
+
+fn truncate(name: &str, old: OldRelease, leader: Subject, learner: Subject) {
+    let plan = plan(&[leader, leader, learner], &[]).line(OPTION, old.line()).tick_ms(2000);
+    let mut ensemble = Ensemble::new(name, &plan);
+    let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
+    assert_eq!(start_and_catch_up(&mut ensemble, 2), [Synchronisation::Trunc]);
+    write_through(&ensemble, 2, old, "/after");
+    ensemble.kill(2);
+    ensemble.start(2);
+    assert_present(&ensemble, &acknowledged);
+    let tree = tree_of(ensemble.address(2));
+    assert!(lost.iter().all(|path| !tree.contains_key(path)), "truncated writes exist");
+    ensemble.assert_same_everywhere();
+}
+
+/// A leader without a transaction in its epoch sends a snapshot whose zxid is in no log.
+fn rejoin_after_idle_snapshot(name: &str, old: OldRelease) {
+    let plan = plan(&[Oxkeeper, Old(old), Old(old)], &[]).line(OPTION, old.line());
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.spawn(1);
+    ensemble.start(2);
+    write_classic(ensemble.address(2), "/first");
+    ensemble.terminate(1);
+    ensemble.wait_until("the end of the term", || ensemble.mode(2).is_none());
+    ensemble.start(1);
+    let leader = ensemble.wait_for_leader();
+    assert_eq!(start_and_catch_up(&mut ensemble, 0), [Synchronisation::Snap]);
+    ensemble.terminate(0);
+    ensemble.start(0);
+    ensemble.terminate(0);
+    write_classic(ensemble.address(leader), "/second");
+    ensemble.start(0);
+    ensemble.assert_same_everywhere();
+}
+
+/// The option is set on a server whose files the old one cannot read, and overrides other options.
+fn start_on_earlier_files(_: &str, old: OldRelease) {
+    let directory = TemporaryDirectory::new();
+    let options = Options::usual().line("preAllocSize", "64");
+    let newer = options.clone().line("snapshot.compression.method", "gz");
+    let mut server =
+        Server::start_in(Oxkeeper, &newer.line("digest.enabled", "false"), &directory.path);
+    write_create2(server.address(), "/before");
+    close_large_session(server.address(), "/large");
+    set_option(&mut server, old);
+    reload(&server);
+    let snapshots = || server.log().matches("Snapshot taken").count();
+    let before = snapshots();
+    write_classic(server.address(), "/classic");
+    server.wait_until("a snapshot after a write", || {
+        close(ReadSession::open(server.address()));
+        snapshots() > before
+    });
+    write_create2(server.address(), "/after");
+    let ours = tree_of(server.address());
+    server.terminate();
+    let old = Server::start_in(Old(old), &options, &directory.path);
+    assert_eq!(difference(&ours, &tree_of(old.address())), None);
+    assert!(!old.log().contains("problem reading snap file"), "{}", old.log_tail());
+}
+
+/// A follower that cannot read a transaction is reported, and returns once the option is set.
+fn report_follower(name: &str, old: OldRelease) {
+    let plan = plan(&[Old(old), Oxkeeper, Oxkeeper], &[]).with_admin();
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_led_by(2);
+    write_classic(ensemble.address(0), "/classic");
+    assert!(!health(&ensemble, 2).contains("member-incompatible"));
+    set_option(&mut ensemble.members[1].server, old);
+    reload(&ensemble.members[1].server);
+    ensemble.wait_until_serving(1);
+    let mark = ensemble.log_positions();
+    // 3.4 would acknowledge this one, and skip it.
+    let multi = request::multi(op::MULTI, &[request::create2("/in-multi", "")]);
+    succeed(&mut ReadSession::open(ensemble.address(2)), &[multi]);
+    ensemble.wait_for_log(
+        2,
+        &mark,
+        "Health: server 1 runs ZooKeeper 3.4 and repeatedly fails to sync",
+    );
+    assert!(health(&ensemble, 2).contains("member-incompatible"));
+    assert_eq!(ensemble.mode(0), None);
+    // Without the delay there are hundreds of attempts by now; with it, ten take 45 s.
+    let log = ensemble.log_since(2, &mark);
+    assert!(log.matches("cannot read transaction").count() <= 10, "{log}");
+    ensemble
+        .wait_until("the other member's finding", || health(&ensemble, 1).contains("newer-data"));
+
+    set_option(&mut ensemble.members[2].server, old);
+    [2, 1].into_iter().for_each(|index| replace(&mut ensemble, index, Oxkeeper));
+    for index in [1, 2] {
+        let health = health(&ensemble, index);
+        assert!(
+            !health.contains("member-incompatible") && !health.contains("newer-data"),
+            "{health}"
+        );
+    }
+    assert_present(&ensemble, &["/in-multi".to_owned()]);
+    ensemble.assert_same_everywhere();
+}
+
+/// A leader whose followers all fail has no quorum, and names them. The option repairs that.
+fn recover_quorum(name: &str, old: OldRelease) {
+    let mut ensemble = Ensemble::new(name, &plan(&[Old(old), Old(old), Oxkeeper], &[]));
+    ensemble.start_led_by(2);
+    let mut writer = SequentialWriter::open(&ensemble, 2, "before");
+    writer.write(5);
+    let mark = ensemble.log_positions();
+    let mut session = ReadSession::open(ensemble.address(2));
+    // The followers may elect one of themselves, so there may or may not be a reply.
+    session.try_ask(&[request::create2("/newer", "")]);
+    ensemble.wait_for_log(2, &mark, "cannot read transaction");
+    set_option(&mut ensemble.members[2].server, old);
+    replace(&mut ensemble, 2, Oxkeeper);
+    assert_present(&ensemble, &writer.acknowledged);
+    ensemble.assert_same_everywhere();
+}
+
+/// A follower of ours sends a 3.4 leader nothing that would make it close the link.
+fn forward_without_option(name: &str, old: OldRelease) {
+    let mut ensemble = Ensemble::new(name, &plan(&[Oxkeeper, Old(old), Old(old)], &[]));
+    ensemble.start_led_by(2);
+    let mark = ensemble.log_positions();
+    write_through(&ensemble, 0, old, "/forwarded");
+    assert_eq!(received_synchronisations(&ensemble.log_since(0, &mark)), [], "it stayed");
+    ensemble.assert_same_everywhere();
+}
+
+/// 3.4 gets no snapshot with a container, since it would delete that with its children.
+fn withhold_containers(name: &str, old: OldRelease) {
+    let mut plan = plan(&[Old(old), Oxkeeper, Oxkeeper], &[]).with_admin();
+    plan.options = plan.options.property("znode.container.checkIntervalMs", "100");
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.spawn(1);
+    ensemble.start(2);
+    let mut session = ReadSession::open(ensemble.address(2));
+    succeed(&mut session, &[container("/container"), request::create("/container/child", "")]);
+    for index in [1, 2] {
+        ensemble.terminate(index);
+        set_option(&mut ensemble.members[index].server, old);
+    }
+    let mark = ensemble.log_positions();
+    ensemble.spawn(1);
+    ensemble.start(2);
+    let leader = ensemble.wait_for_leader();
+    assert!(health(&ensemble, leader).contains("newer-data"));
+    ensemble.spawn(0);
+    ensemble.wait_for_log(
+        leader,
+        &mark,
+        "would delete container and TTL znodes such as \"/container\"",
+    );
+    assert_eq!(ensemble.mode(0), None);
+    session.reopen(ensemble.address(leader));
+    succeed(&mut session, &[request::delete("/container/child", -1)]);
+    ensemble.wait_until("the follower", || ensemble.mode(0) == Some(Mode::Follower));
+    assert!(!session.exists("/container") && !ensemble.has_logged(0, b"/container/child"));
+    assert!(!health(&ensemble, leader).contains("newer-data"));
+    ensemble.assert_same_everywhere();
+}

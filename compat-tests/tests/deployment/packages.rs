@@ -1,0 +1,1016 @@
+//! The packages: built by `cargo xtask dist`, checked with the distributions' tools, installed and
+//! started.
+
+mod arm64;
+mod examples;
+mod migration;
+mod reloads;
+mod root;
+mod source;
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use oxkeeper_compat_tests::conversation::Conversation;
+use oxkeeper_compat_tests::directory::dump;
+use oxkeeper_compat_tests::subject::{
+    Options, SUPER_DIGEST, Server, Subject, TemporaryDirectory, four_letter, free_port,
+    oxkeeper_program, serves, target_directory, workspace,
+};
+use oxkeeper_compat_tests::tools::{Outcome, run};
+use oxkeeper_compat_tests::wire::request;
+use oxkeeper_testkit::{ChildGuard, Wait};
+
+use root::{Network, Root};
+
+/// Texts in the notices of the C library and of the program.
+const LIBRARY_NOTICES: &[&str] = &["The Rust Project Developers", "Unicode, Inc", "\nlibc v"];
+const PROGRAM_NOTICES: &[&str] = &["The Rust Project Developers", "aws-lc/LICENSE", "\nsnap v"];
+
+/// Whether this is the soak, which also runs what takes too long for CI.
+fn is_long() -> bool {
+    std::env::var("OXKEEPER_CASES").as_deref() == Ok("all")
+}
+
+/// Runs `cargo xtask dist`.
+fn build_into(directory: &Path, arguments: &[&str]) {
+    must("cargo", &[&["xtask", "dist", "--quick", "--out", text(directory)], arguments].concat());
+}
+
+/// Packages the program and the C library that are being tested.
+fn package_into(directory: &Path, kinds: &[&str]) {
+    let (program, libraries) = (oxkeeper_program(), libraries());
+    let given = ["--program", text(&program), "--libraries", text(&libraries)];
+    build_into(directory, &[kinds, &given].concat());
+}
+
+/// Builds all binary packages once for all tests of this file.
+fn dist() -> &'static Path {
+    static DIST: OnceLock<TemporaryDirectory> = OnceLock::new();
+    let built = DIST.get_or_init(|| {
+        let directory = TemporaryDirectory::new();
+        package_into(&directory.path, &["tarball", "deb", "rpm", "image", "debug-image"]);
+        // The value is never dropped, so at least the large part is removed.
+        fs::remove_dir_all(directory.path.join("stage")).expect("there");
+        directory
+    });
+    &built.path
+}
+
+/// The directory of the C library that the earlier step `cargo xtask install-capi --debug` has
+/// built.
+fn libraries() -> PathBuf {
+    let directory = target_directory().join("debug");
+    let library = directory.join("libzookeeper_mt.so");
+    assert!(
+        library.exists(),
+        "{} is missing: run `cargo xtask install-capi --prefix target/capi --debug`",
+        library.display()
+    );
+    directory
+}
+
+fn built(ending: &str) -> Vec<PathBuf> {
+    entries(dist(), ending)
+}
+
+/// Lists the entries of a directory whose names end like this, sorted. There must be one.
+fn entries(directory: &Path, ending: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(directory).expect("built").flatten().map(|entry| entry.path());
+    let mut found: Vec<PathBuf> = all.filter(|path| text(path).ends_with(ending)).collect();
+    found.sort();
+    assert!(!found.is_empty(), "{} has no {ending}", directory.display());
+    found
+}
+
+fn assert_notices(directory: &Path, wanted: &[&str]) {
+    let file = directory.join("NOTICES");
+    let notices = fs::read_to_string(&file).unwrap_or_default();
+    for text in wanted {
+        assert!(notices.contains(text), "{} lacks {text:?}", file.display());
+    }
+}
+
+fn assert_lintian_is_content(files: &[PathBuf]) {
+    let mut arguments = vec!["--allow-root", "--fail-on", "error,warning"];
+    arguments.extend(files.iter().map(|path| text(path)));
+    must("lintian", &arguments);
+}
+
+fn program(name: &str, arguments: &[&str]) -> Outcome {
+    let mut command = Command::new(name);
+    command.args(arguments);
+    run(command, &workspace(), "")
+}
+
+fn must(name: &str, arguments: &[&str]) -> String {
+    let outcome = program(name, arguments);
+    assert_eq!(outcome.code, Some(0), "{name} {arguments:?}: {}{}", outcome.output, outcome.errors);
+    outcome.output
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("UTF-8")
+}
+
+fn wait_until_serving(port: u16, log: impl Fn() -> String) {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    assert!(Wait::DEFAULT.holds(|| serves(address)), "nothing serves on {port}: {}", log());
+}
+
+#[test]
+fn debian_packages_pass_lintian() {
+    let packages = built(".deb");
+    // lintian checks each of the thousand objects in the development packages' archives, which
+    // takes too long for CI. The two libraries are packaged alike.
+    let mut checked = packages.clone();
+    checked
+        .retain(|path| is_long() || !["-dev_", "-st2_"].iter().any(|it| text(path).contains(it)));
+    assert_lintian_is_content(&checked);
+    let server = packages
+        .iter()
+        .find(|path| text(path).contains("/oxkeeper_"))
+        .expect("the server's package");
+    let fields = must("dpkg-deb", &["-f", text(server), "Provides", "Conflicts", "Replaces"]);
+    for wanted in [
+        "Provides: zookeeper (= 3.9.6), zookeeperd",
+        "Conflicts: zookeeper, zookeeperd",
+        "Replaces: zookeeper, zookeeperd",
+    ] {
+        assert!(fields.contains(wanted), "{wanted}: {fields}");
+    }
+    let content = must("dpkg-deb", &["-c", text(server)]);
+    for wanted in [
+        "./usr/share/zookeeper/bin/zkServer.sh",
+        "./lib/systemd/system/oxkeeper.service",
+        "./usr/lib/sysusers.d/oxkeeper.conf",
+    ] {
+        assert!(
+            content.lines().any(|line| line.ends_with(wanted) && line.contains("root/root")),
+            "{wanted}: {content}"
+        );
+    }
+    let of_program = packages
+        .iter()
+        .find(|path| text(path).contains("/oxkeeper-bin_"))
+        .expect("the program's package");
+    let content = must("dpkg-deb", &["-c", text(of_program)]);
+    for wanted in [
+        "./usr/bin/oxkeeper",
+        "man1/oxkeeper.1.gz",
+        "man1/oxkeeper-backup.1.gz",
+        "doc/oxkeeper-bin/NOTICES",
+        "completions/oxkeeper",
+    ] {
+        assert!(content.lines().any(|line| line.ends_with(wanted)), "{wanted}: {content}");
+    }
+}
+
+/// The C library's packages: replaced packages, content, and a program that is built with header
+/// and library.
+#[test]
+fn the_c_library_is_packaged_for_programs_and_for_builds() {
+    let packages = built(".deb");
+    let directory = TemporaryDirectory::new();
+    for kind in ["mt", "st"] {
+        for (name, stands_for) in
+            [(format!("liboxkeeper-{kind}2_"), "2"), (format!("liboxkeeper-{kind}-dev_"), "-dev")]
+        {
+            let package = packages
+                .iter()
+                .find(|path| text(path).contains(&name))
+                .unwrap_or_else(|| panic!("no {name}"));
+            for field in ["Provides", "Conflicts", "Replaces"] {
+                let value = must("dpkg-deb", &["-f", text(package), field]);
+                let wanted = format!("libzookeeper-{kind}{stands_for}");
+                assert!(value.split([' ', ',', '\n']).any(|it| it == wanted), "{field}: {value}");
+            }
+            must("dpkg-deb", &["-x", text(package), text(&directory.path)]);
+        }
+    }
+    for documents in entries(&directory.path.join("usr/share/doc"), "") {
+        assert_notices(&documents, LIBRARY_NOTICES);
+    }
+    let code = "#include <stdio.h>\n#include <zookeeper/zookeeper.h>\nint main(void) { \
+                puts(zoo_version_str()); return zerror(ZOK) == 0; }\n";
+    fs::write(directory.path.join("version.c"), code).expect("writable");
+    let project = "cmake_minimum_required(VERSION 3.16)\nproject(version C)\n\
+                   find_package(ZooKeeper REQUIRED COMPONENTS st)\n\
+                   add_executable(version version.c)\n\
+                   target_link_libraries(version ZooKeeper::st_static)\n";
+    fs::write(directory.path.join("CMakeLists.txt"), project).expect("writable");
+    for build in [
+        "cc -o version version.c $(pkg-config --cflags --libs libzookeeper_st)",
+        "cc -o version version.c $(pkg-config --cflags --libs --static libzookeeper_mt | sed \
+         s/-lzookeeper_mt/-l:libzookeeper_mt.a/)",
+        "rm version; cmake . >&2; make >&2",
+    ] {
+        let shell = examples::shell_with(&directory.path, &format!("{build}; ./version"));
+        let outcome = run(shell, &directory.path, "");
+        assert!(
+            outcome.code == Some(0) && outcome.output.starts_with("3."),
+            "{build}: {outcome:?}"
+        );
+    }
+}
+
+#[test]
+fn two_builds_are_the_same() {
+    let again = TemporaryDirectory::new();
+    let all = ["tarball", "image", "debug-image", "deb"];
+    package_into(&again.path, if is_long() { &all } else { &all[..2] });
+    for path in entries(&again.path, "").iter().filter(|path| path.is_file()) {
+        let first = dist().join(path.file_name().expect("a name"));
+        let is_same = fs::read(path).expect("built") == fs::read(first).expect("built");
+        assert!(is_same, "{} differs", path.display());
+    }
+}
+
+#[test]
+fn the_unit_is_sound_and_hardened() {
+    let directory = TemporaryDirectory::new();
+    let unit = directory.path.join("oxkeeper.service");
+    // The program is not installed on this machine.
+    let source =
+        fs::read_to_string(workspace().join("packaging/systemd/oxkeeper.service")).expect("there");
+    let source: String = source
+        .replace("/usr/share/zookeeper/bin/zkServer.sh", "/bin/true")
+        .replace("/usr/share/oxkeeper/before-start", "/bin/true")
+        .replace("/usr/bin/oxkeeper", "/bin/true")
+        .replace("Documentation=man:oxkeeper(1)\n", "");
+    fs::write(&unit, source).expect("writable");
+    let verdict = program("systemd-analyze", &["verify", "--man=no", text(&unit)]);
+    assert!(verdict.code == Some(0) && !verdict.errors.contains("oxkeeper.service"), "{verdict:?}");
+    // The scale is from 0 (secure) to 100; 30 is within systemd's level "OK".
+    must("systemd-analyze", &["security", "--offline=true", "--threshold=30", text(&unit)]);
+}
+
+#[test]
+fn scripts_pass_shellcheck() {
+    let packaging = workspace().join("packaging");
+    let mut files: Vec<PathBuf> = fs::read_dir(packaging.join("bin"))
+        .expect("there")
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
+    files.extend(
+        ["postinst", "prerm", "postrm"].map(|name| packaging.join("deb/oxkeeper").join(name)),
+    );
+    let of_systemd = entries(&packaging.join("systemd"), "").into_iter();
+    files.extend(of_systemd.filter(|file| file.extension().is_none()));
+    files.extend(["deb/zkEnv.sh", "deb/purge-zookeeper"].map(|name| packaging.join(name)));
+    files.push(workspace().join("compat-tests/qemu/oxkeeper"));
+    for file in files {
+        // Excludes warnings about sourced files, intended word splitting, and variables of sourced
+        // files.
+        let shell = if text(&file).ends_with(".sh") { "--shell=bash" } else { "--shell=sh" };
+        must(
+            "shellcheck",
+            &[shell, "--exclude=SC1090,SC1091,SC2034,SC2048,SC2086,SC2154,SC2206", text(&file)],
+        );
+    }
+}
+
+/// Changes a package's scripts to use another root directory.
+fn package_below(root: &Path) {
+    let bin = root.join("usr/share/zookeeper/bin");
+    for directory in [
+        &bin,
+        &root.join("etc/zookeeper/conf_mine"),
+        &root.join("etc/default"),
+        &root.join("var/log/zookeeper"),
+    ] {
+        fs::create_dir_all(directory).expect("writable");
+    }
+    for (from, name) in [
+        ("bin/zkServer.sh", "zkServer.sh"),
+        ("deb/zkEnv.sh", "zkEnv.sh"),
+        ("deb/oxkeeper/postinst", "postinst"),
+    ] {
+        let script = fs::read_to_string(workspace().join("packaging").join(from)).expect("there");
+        let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_program()));
+        let below = ["/etc/", "/var/", "/usr/share/", "/run/", "/lib/"].iter().fold(
+            script,
+            |script, directory| {
+                // Only at the beginning of a path.
+                [" ", "=", "\"", "-", "`"].iter().fold(script, |script, before| {
+                    script.replace(
+                        &format!("{before}{directory}"),
+                        &format!("{before}{}{directory}", root.display()),
+                    )
+                })
+            },
+        );
+        fs::write(bin.join(name), below).expect("writable");
+    }
+}
+
+/// Starts the service with typical files: the variables of Debian's package, edited by hand.
+#[test]
+fn the_service_reads_the_files_of_variables_as_a_shell_does() {
+    let directory = TemporaryDirectory::new();
+    let root = &directory.path;
+    package_below(root);
+    let (port, conf, logs) = (free_port(), root.join("etc/zookeeper/conf"), root.join("logs"));
+    std::os::unix::fs::symlink("conf_mine", &conf).expect("a link");
+    let elsewhere = root.join("mine.cfg");
+    let lines = format!(
+        "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n",
+        root.join("data").display()
+    );
+    fs::write(&elsewhere, lines).expect("writable");
+    fs::write(conf.join("zoo.cfg"), "dataDir=/nonexistent\nclientPort=1\n").expect("writable");
+    // One file has Windows line endings.
+    let environment = format!(
+        "ZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\r\nZOOCFGDIR={}\r\nZOOCFG={}\r\n\
+         ZOO_LOG_DIR={}\r\nZOO_LOG4J_PROP=INFO,ROLLINGFILE\r\nJAVA_OPTS=\"\"\r\nJAVA_OPTS=\"\
+         $JAVA_OPTS -Djute.maxbuffer=4000000\"\r\n",
+        conf.display(),
+        elsewhere.display(),
+        logs.display()
+    );
+    fs::write(conf.join("environment"), environment).expect("writable");
+    fs::write(
+        root.join("etc/default/zookeeper"),
+        "export SERVER_JVMFLAGS=-Dzookeeper.snapCount=777\n",
+    )
+    .expect("writable");
+    fs::write(
+        conf.join("java.env"),
+        "export JVMFLAGS=\"-Xmx1g -Dzookeeper.maxCnxns=99 $JVMFLAGS\"\n",
+    )
+    .expect("writable");
+    let printed = root.join("printed");
+    let output = fs::File::create(&printed).expect("writable");
+    let mut command = Command::new("bash");
+    command
+        .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
+        .arg("start-foreground")
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin");
+    let running =
+        ChildGuard::spawn(command.stdout(output.try_clone().expect("a file")).stderr(output));
+    wait_until_serving(port, || fs::read_to_string(&printed).unwrap_or_default());
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", running.id()))
+        .expect("it runs")
+        .replace('\0', " ");
+    for wanted in [
+        "-Djute.maxbuffer=4000000",
+        "-Dzookeeper.snapCount=777",
+        "-Dzookeeper.maxCnxns=99",
+        "QuorumPeerMain",
+        "/mine.cfg",
+    ] {
+        assert!(line.contains(wanted), "{wanted}: {line}");
+    }
+    // Tools that read the log file continue to work, and the journal has the same lines.
+    for log in [logs.join("zookeeper.log"), printed] {
+        let text = fs::read_to_string(&log).unwrap_or_default();
+        assert!(
+            text.contains("binding to port") && !text.contains("would miss"),
+            "{}: {text}",
+            log.display()
+        );
+    }
+}
+
+/// A configuration of Debian's server, without AdminServer and with settings that only root can
+/// read.
+#[test]
+fn an_upgrade_opens_no_port_and_loses_no_settings() {
+    for (configuration, arguments, is_closed) in [
+        ("conf_mine", &["configure"][..], true),
+        ("conf_mine", &["configure", "0.1.0"], false),
+        ("conf_oxkeeper", &["configure"], false),
+    ] {
+        let directory = TemporaryDirectory::new();
+        let root = &directory.path;
+        package_below(root);
+        let (conf, stubs) = (root.join("etc/zookeeper/conf"), root.join("stubs"));
+        fs::create_dir_all(root.join("etc/zookeeper").join(configuration)).expect("writable");
+        std::os::unix::fs::symlink(root.join("etc/zookeeper").join(configuration), &conf)
+            .expect("a link");
+        // The script creates it.
+        let data = root.join("data");
+        fs::write(conf.join("zoo.cfg"), format!("dataDir={}\nclientPort=2181\n", data.display()))
+            .expect("writable");
+        fs::write(conf.join("environment"), "JAVA_OPTS=-Da=b\n").expect("writable");
+        must("chmod", &["600", text(&conf.join("environment"))]);
+        // Replaces the commands that would change users and services of this machine.
+        fs::create_dir(&stubs).expect("writable");
+        for name in [
+            "getent",
+            "dpkg-query",
+            "chown",
+            "chgrp",
+            "update-alternatives",
+            "deb-systemd-helper",
+            "deb-systemd-invoke",
+            "systemctl",
+        ] {
+            fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
+            must("chmod", &["755", text(&stubs.join(name))]);
+        }
+        fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
+        fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper"))
+            .expect("copy");
+        let mut command = Command::new("sh");
+        command.arg(root.join("usr/share/zookeeper/bin/postinst")).args(arguments);
+        command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", stubs.display()));
+        let outcome = run(command, root, "");
+        assert_eq!(outcome.code, Some(0), "{outcome:?}");
+        let settings = root.join("etc/default/oxkeeper");
+        assert_eq!(settings.exists(), is_closed, "{configuration} {arguments:?}: {outcome:?}");
+        assert_eq!(
+            must("stat", &["-c", "%a", text(&conf.join("environment"))]).trim(),
+            "640",
+            "{outcome:?}"
+        );
+        if is_closed {
+            let mut print = Command::new("bash");
+            print
+                .arg(root.join("usr/share/zookeeper/bin/zkServer.sh"))
+                .arg("print-cmd")
+                .env_clear()
+                .env("PATH", "/usr/bin:/bin");
+            let printed = run(print, root, "");
+            assert!(
+                printed.output.contains("-Dzookeeper.admin.enableServer=false -Da=b"),
+                "{printed:?}"
+            );
+        }
+    }
+}
+
+/// Files on the machine, the configuration to start with, and what speaks against it.
+#[test]
+fn the_packages_find_an_existing_server() {
+    let (member, standalone) = ("server.1 = a:2888:3888\n", "#server.1=a:2888:3888\n");
+    let (sample, epoch) = ("etc/conf_example/zoo.cfg", "var/lib/zookeeper/version-2/currentEpoch");
+    let tarball = "opt/zookeeper-3.4/conf/zoo.cfg";
+    let unit = "etc/systemd/system/zookeeper.service";
+    let renamed = ("etc/conf_example/environment", "ZOOCFG=\"$ZOOCFGDIR/a.cfg\"\n");
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (&[], ""),
+        (&[("var/lib/zookeeper/data/myid", "1")], "myid belongs to an existing"),
+        (&[(tarball, member)], "zoo.cfg configures an ensemble member"),
+        (&[(tarball, standalone)], ""),
+        (&[(sample, standalone), (epoch, "1")], "currentEpoch belongs to an ensemble member"),
+        (&[(sample, standalone), ("var/lib/zookeeper/version-2/log.1", "")], ""),
+        (&[(sample, member), (epoch, "1"), (tarball, member)], ""),
+        (&[(sample, standalone), renamed, ("etc/conf_example/a.cfg", member), (epoch, "1")], ""),
+        (&[(sample, member), (unit, "")], "zookeeper.service starts another"),
+        (&[("proc/net/tcp6", "0: 00:0885 00:0000 0A 0")], "port 2181 is in use"),
+        (&[("proc/net/tcp", "0: 00:0885 01:9C40 06 0")], ""),
+        (&[(sample, "clientPort=2182\n"), ("proc/net/tcp", "0: 00:0885 00:0000 0A 0")], ""),
+    ];
+    let script = fs::read_to_string(workspace().join("packaging/systemd/find-zookeeper"));
+    let script = script.expect("there");
+    for (files, reason) in cases {
+        let directory = TemporaryDirectory::new();
+        let root = &directory.path;
+        for (name, content) in *files {
+            fs::create_dir_all(root.join(name).parent().expect("a parent")).expect("writable");
+            fs::write(root.join(name), content).expect("writable");
+        }
+        let below = [" ", "=", "\""].iter().fold(script.clone(), |script, before| {
+            script.replace(&format!("{before}/"), &format!("{before}{}/", text(root)))
+        });
+        let below = below.replace(&format!("{}//", text(root)), "//");
+        let found = must("sh", &["-c", &below, "sh", text(&root.join("etc/conf_example"))]);
+        assert!(
+            found.contains(reason) && found.is_empty() == reason.is_empty(),
+            "{files:?}: {found}"
+        );
+    }
+}
+
+#[test]
+fn the_tarball_runs_as_apaches_does() {
+    let directory = TemporaryDirectory::new();
+    let archive = &built("-bin.tar.gz")[0];
+    must("tar", &["xzf", text(archive), "-C", text(&directory.path)]);
+    let home = fs::read_dir(&directory.path)
+        .expect("unpacked")
+        .flatten()
+        .next()
+        .expect("one directory")
+        .path();
+    for wanted in [
+        "bin/oxkeeper",
+        "bin/zkCli.sh",
+        "conf/zoo_sample.cfg",
+        "docs/images/console.png",
+        "docs/operations.md",
+        "docs/operate/monitor.md",
+        "share/man/man1/oxkeeper.1.gz",
+        "share/man/man5/zoo.cfg.5.gz",
+        "LICENSE.txt",
+    ] {
+        assert!(home.join(wanted).exists(), "{wanted} is missing");
+    }
+    assert_notices(&home, PROGRAM_NOTICES);
+    // As in tutorials: two configurations, `myid` in each data directory, ids 0 and 1.
+    let port = free_port();
+    let data = directory.path.join("data");
+    fs::create_dir(&data).expect("writable");
+    let sample = fs::read_to_string(home.join("conf/zoo_sample.cfg")).expect("there");
+    let text_of = sample
+        .replace("dataDir=/tmp/zookeeper", &format!("dataDir={}", data.display()))
+        .replace("2181", &port.to_string());
+    fs::write(home.join("conf/zoo.cfg"), text_of + "admin.enableServer=false\n").expect("writable");
+    let script = |arguments: &[&str]| {
+        let mut command = Command::new(home.join("bin/zkServer.sh"));
+        command.args(arguments).env_remove("OXKEEPER");
+        run(command, &directory.path, "")
+    };
+    let started = script(&["start"]);
+    assert!(started.output.contains("STARTED"), "{started:?}");
+    wait_until_serving(port, || format!("{started:?}"));
+    let status = script(&["status"]);
+    assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
+    assert!(home.join("logs").is_dir(), "logs lie beside bin");
+    assert!(script(&["stop"]).output.contains("STOPPED"));
+}
+
+/// Returns whether this process is root, which chroot needs.
+fn is_root() -> bool {
+    must("id", &["-u"]).trim() == "0"
+}
+
+#[test]
+fn the_images_run_in_a_chroot() {
+    assert!(is_root(), "this test needs root for its chroot");
+    let images = built("-image.tar");
+    assert_eq!(images.len(), 2, "{images:?}");
+    images.iter().for_each(|image| runs_in_a_chroot(image));
+}
+
+fn runs_in_a_chroot(image: &Path) {
+    let directory = TemporaryDirectory::new();
+    is_read_by_engines(image, &directory.path);
+    let layout = directory.path.join("image");
+    fs::create_dir(&layout).expect("writable");
+    must("tar", &["xf", text(image), "-C", text(&layout)]);
+    let blob = |digest: &str| layout.join("blobs/sha256").join(digest);
+    // Each blob has the digest in its name.
+    for entry in fs::read_dir(layout.join("blobs/sha256")).expect("there").flatten() {
+        let sum = must("sha256sum", &[text(&entry.path())]);
+        assert!(sum.starts_with(&*entry.file_name().to_string_lossy()), "{sum}");
+    }
+    let digest_after = |json: &str, key: &str| {
+        let rest = &json[json.find(key).expect("a key")..];
+        rest.split("sha256:").nth(1).expect("a digest")[..64].to_owned()
+    };
+    let index = fs::read_to_string(layout.join("index.json")).expect("there");
+    let manifest = fs::read_to_string(blob(&digest_after(&index, "manifests"))).expect("there");
+    let config = fs::read_to_string(blob(&digest_after(&manifest, "\"config\""))).expect("there");
+    // What `docker load` reads.
+    let docker = fs::read_to_string(layout.join("manifest.json")).expect("there");
+    let [config_digest, layer_digest] =
+        ["\"config\"", "layers"].map(|key| digest_after(&manifest, key));
+    assert!(
+        docker.contains(&config_digest)
+            && docker.contains(&layer_digest)
+            && docker.contains("\"oxkeeper:"),
+        "{docker}"
+    );
+    for wanted in [
+        "\"ZOO_DATA_DIR=/data\"",
+        "\"/docker-entrypoint.sh\"",
+        "\"2181/tcp\"",
+        "\"7000/tcp\"",
+        "\"/datalog\"",
+    ] {
+        assert!(config.contains(wanted), "{wanted}: {config}");
+    }
+    let root = directory.path.join("root");
+    fs::create_dir(&root).expect("writable");
+    must("tar", &["xzf", text(&blob(&digest_after(&manifest, "layers"))), "-C", text(&root)]);
+    let sum = must(
+        "sh",
+        &[
+            "-c",
+            &format!("gzip -dc {} | sha256sum", text(&blob(&digest_after(&manifest, "layers")))),
+        ],
+    );
+    assert_eq!(sum[..64], digest_after(&config, "diff_ids"), "the layer's digest");
+    assert_notices(&root.join("usr/share/doc/oxkeeper"), PROGRAM_NOTICES);
+    // CI's program is linked dynamically, so the image has this machine's glibc.
+    assert!(root.join("usr/share/doc/libc6/copyright").exists());
+    let port = free_port();
+    let servers = format!("server.3=localhost:2888:3888;{port}");
+    let log = directory.path.join("log");
+    let enter = |arguments: &[&str]| {
+        let mut command = Command::new("chroot");
+        command.arg(&root).args(arguments).env_clear().env("PATH", "/usr/bin:/usr/sbin:/bin:/sbin");
+        command.envs([
+            ("ZOO_MY_ID", "3"),
+            ("ZOO_SERVERS", &servers),
+            ("ZOO_CFG_EXTRA", "forceSync=no snapCount=777"),
+            ("ZOO_ADMINSERVER_ENABLED", "false"),
+        ]);
+        command
+    };
+    let out = fs::File::create(&log).expect("writable");
+    let running = ChildGuard::spawn(
+        enter(&["/docker-entrypoint.sh"]).stdout(out.try_clone().expect("a file")).stderr(out),
+    );
+    wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
+    let configured = fs::read_to_string(root.join("conf/zoo.cfg")).expect("written");
+    assert!(
+        configured.contains("snapCount=777\n") && configured.contains(&format!("{servers}\n")),
+        "{configured}"
+    );
+    assert_eq!(fs::read_to_string(root.join("data/myid")).expect("written"), "3\n");
+    let status = run(enter(&["/usr/bin/zkServer.sh", "status"]), &workspace(), "");
+    assert!(status.code == Some(0) && status.output.contains("Mode: standalone"), "{status:?}");
+    // The server does not run as root.
+    let owner = must("stat", &["-c", "%u", text(&root.join("data/version-2/snapshot.0"))]);
+    assert_eq!(owner.trim(), "1000");
+    if text(image).contains("debug") {
+        let asked = run(
+            enter(&["sh", "-c", &format!("echo srvr | nc 127.0.0.1 {port}")]),
+            &workspace(),
+            "",
+        );
+        assert!(asked.output.contains("Mode: standalone"), "{asked:?}");
+        let ordinal = run(
+            enter(&["bash", "-c", "HOSTNAME=zk-4; echo $((${HOSTNAME##*-}+1))"]),
+            &workspace(),
+            "",
+        );
+        assert_eq!(ordinal.output, "5\n", "{ordinal:?}");
+    } else {
+        assert!(!root.join("bin/sh").exists(), "the plain image has no shell");
+    }
+    let id = running.id();
+    must("kill", &["-TERM", &id.to_string()]);
+    drop(running);
+    // An existing configuration is kept.
+    fs::write(root.join("conf/zoo.cfg"), configured.replace("777", "778")).expect("writable");
+    let version =
+        run(enter(&["/docker-entrypoint.sh", "zkServer.sh", "version"]), &workspace(), "");
+    assert!(version.output.starts_with("Apache ZooKeeper, version 3.9.6"), "{version:?}");
+    assert!(fs::read_to_string(root.join("conf/zoo.cfg")).expect("there").contains("778"));
+}
+
+/// The library of Podman, Buildah and others takes the archive for one of Docker's and for one of
+/// OCI.
+fn is_read_by_engines(image: &Path, directory: &Path) {
+    for kind in ["docker-archive", "oci-archive"] {
+        let (from, to) =
+            (format!("{kind}:{}", text(image)), format!("oci:{}:tag", text(&directory.join(kind))));
+        must("skopeo", &["copy", "--insecure-policy", &from, &to]);
+        let read = must("skopeo", &["inspect", "--config", &to]);
+        assert!(read.contains("\"/docker-entrypoint.sh\""), "{kind}: {read}");
+    }
+}
+
+/// The static program serves and resolves names in a directory with only itself and `/etc/hosts`.
+#[test]
+#[ignore = "waits for cargo xtask soak: the whole program is built once more"]
+fn the_static_program_runs_in_an_empty_root() {
+    assert!(is_root(), "this test needs root for its chroot");
+    let directory = TemporaryDirectory::new();
+    let ordinary = oxkeeper_program();
+    let out = directory.path.join("out");
+    build_into(&out, &["static", "--build-static", "--debug", "--program", text(&ordinary)]);
+    let unpacked = directory.path.join("unpacked");
+    fs::create_dir(&unpacked).expect("writable");
+    must("tar", &["xzf", text(&entries(&out, ".tar.gz")[0]), "-C", text(&unpacked)]);
+    let found = must("find", &[text(&unpacked), "-path", "*/bin/oxkeeper", "-type", "f"]);
+    assert_notices(entries(&unpacked, "")[0].as_path(), &["aws-lc/LICENSE", "\nmusl: MIT\n"]);
+    let root = directory.path.join("root");
+    fs::create_dir_all(root.join("etc")).expect("writable");
+    fs::copy(found.trim(), root.join("oxkeeper")).expect("copy");
+    fs::write(root.join("etc/hosts"), "127.0.0.1 localhost member.example\n").expect("writable");
+    let port = free_port();
+    let lines = format!(
+        "dataDir=/data\nadmin.enableServer=false\nclientPort={port}\nclientPortAddress=member.\
+         example\n"
+    );
+    fs::write(root.join("zoo.cfg"), lines).expect("writable");
+    let log = directory.path.join("log");
+    let file = fs::File::create(&log).expect("writable");
+    let enter = |arguments: &[&str]| {
+        let mut command = Command::new("chroot");
+        command
+            .arg(&root)
+            .arg("/oxkeeper")
+            .args(arguments)
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin");
+        command
+    };
+    let _running = ChildGuard::spawn(
+        enter(&["server", "/zoo.cfg"]).stdout(file.try_clone().expect("a file")).stderr(file),
+    );
+    wait_until_serving(port, || fs::read_to_string(&log).unwrap_or_default());
+    let status = run(enter(&["status", &format!("member.example:{port}")]), &directory.path, "");
+    assert!(status.code == Some(0) && status.output.contains("standalone"), "{status:?}");
+    let read = run(
+        enter(&["cli", "-server", &format!("member.example:{port}"), "ls", "/"]),
+        &directory.path,
+        "",
+    );
+    assert!(read.code == Some(0) && read.output.contains("[zookeeper]"), "{read:?}");
+}
+
+#[test]
+fn the_rpms_install_into_a_root() {
+    assert_rpms_install(&built(".rpm"));
+}
+
+fn assert_rpms_install(packages: &[PathBuf]) {
+    let directory = TemporaryDirectory::new();
+    let root = directory.path.join("root");
+    fs::create_dir(&root).expect("writable");
+    let [package, devel, libs] = packages else { panic!("three are built: {packages:?}") };
+    let licences = must("rpm", &["-qp", "--qf", "%{LICENSE}", text(package)]);
+    assert!(licences.contains("AND BSD-3-Clause AND ISC AND MIT"), "{licences}");
+    let provided = must("rpm", &["-qp", "--provides", text(libs), text(devel)]);
+    for wanted in ["libzookeeper_mt.so.2()", "pkgconfig(libzookeeper_st) = 3.9.6"] {
+        assert!(provided.contains(wanted), "{wanted}: {provided}");
+    }
+    let provided = must("rpm", &["-qp", "--provides", text(package)]);
+    assert!(provided.contains("zookeeper-server = 3.9.6"), "{provided}");
+    // rpm's scripts would create this user.
+    fs::create_dir(root.join("etc")).expect("writable");
+    fs::write(root.join("etc/passwd"), "zookeeper:x:990:990::/:\n").expect("writable");
+    fs::write(root.join("etc/group"), "zookeeper:x:990:\n").expect("writable");
+    let owners = "[%{FILENAMES} %{FILEMODES:perms} %{FILEUSERNAME}:%{FILEGROUPNAME}\n]";
+    let owners = must("rpm", &["-qp", "--qf", owners, text(package)]);
+    for wanted in [
+        "/etc/zookeeper/conf_oxkeeper drwxrwxr-t root:zookeeper",
+        "/var/lib/zookeeper drwxr-x--- zookeeper:zookeeper",
+    ] {
+        assert!(owners.contains(wanted), "{wanted}: {owners}");
+    }
+    // The root directory has neither a shell for scripts nor the required packages.
+    for package in [package, libs, devel] {
+        must("rpm", &["--root", text(&root), "--nodeps", "--noscripts", "-i", text(package)]);
+    }
+    let licences = root.join("usr/share/licenses");
+    assert_notices(&licences.join("oxkeeper"), PROGRAM_NOTICES);
+    assert_notices(&licences.join("oxkeeper-libs"), LIBRARY_NOTICES);
+    assert_notices(&licences.join("oxkeeper-devel"), LIBRARY_NOTICES);
+    let version = program(text(&root.join("usr/bin/oxkeeper")), &["--version"]);
+    assert!(version.output.contains("Apache ZooKeeper 3.9.6"), "{version:?}");
+    for wanted in [
+        "etc/zookeeper/conf_oxkeeper/zoo.cfg",
+        "usr/lib/systemd/system/oxkeeper.service",
+        "usr/lib64/cmake/zookeeper/zookeeper-config.cmake",
+    ] {
+        assert!(root.join(wanted).exists(), "{wanted}");
+    }
+    must("rpm", &["--root", text(&root), "--noscripts", "-V", "--nodeps", "oxkeeper"]);
+    must("rpm", &["--root", text(&root), "--noscripts", "-e", "oxkeeper"]);
+    assert!(!root.join("usr/bin/oxkeeper").exists());
+}
+
+#[test]
+fn systemd_is_notified_of_start_health_and_stop() {
+    let directory = TemporaryDirectory::new();
+    let path = directory.path.join("notify");
+    for name in [text(&path).to_owned(), format!("@oxkeeper-test-{}", std::process::id())] {
+        let socket = match name.strip_prefix('@') {
+            Some(name) => {
+                use std::os::linux::net::SocketAddrExt as _;
+                let address =
+                    std::os::unix::net::SocketAddr::from_abstract_name(name).expect("short");
+                UnixDatagram::bind_addr(&address).expect("free")
+            }
+            None => UnixDatagram::bind(&path).expect("free"),
+        };
+        socket.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
+        let home = directory.path.join(name.trim_start_matches('@').replace('/', "-"));
+        let server = Server::prepare(Subject::Oxkeeper, &Options::default(), &home);
+        let mut command = server.command();
+        command
+            .arg(server.configuration())
+            .env("NOTIFY_SOCKET", &name)
+            .env("WATCHDOG_USEC", "200000");
+        let log = fs::File::create(home.join("log")).expect("writable");
+        let running =
+            ChildGuard::spawn(command.stdout(log.try_clone().expect("a file")).stderr(log));
+        let mut printed = Vec::new();
+        let mut receive = || {
+            let mut buffer = [0; 512];
+            let n = socket.recv(&mut buffer).unwrap_or_else(|error| panic!("{error}: {printed:?}"));
+            printed.push(String::from_utf8_lossy(&buffer[..n]).into_owned());
+            printed.last().expect("pushed").clone()
+        };
+        let first = receive();
+        assert!(first.starts_with("READY=1\n"), "{first}");
+        assert!(
+            four_letter(server.address(), b"srvr").is_ok_and(|text| text.contains("Mode:")),
+            "ready, but does not serve"
+        );
+        let next: Vec<String> = (0..4).map(|_| receive()).collect();
+        let (health, pulse): (Vec<&String>, Vec<&String>) =
+            next.iter().partition(|text| text.starts_with("STATUS="));
+        assert!(
+            health.iter().all(|text| *text == "STATUS=ok, standalone")
+                && pulse.iter().all(|text| *text == "WATCHDOG=1"),
+            "{next:?}"
+        );
+        assert!(pulse.len() > 1, "{next:?}");
+        must("kill", &["-TERM", &running.id().to_string()]);
+        while receive() != "STOPPING=1" {}
+        drop(running);
+    }
+}
+
+/// Tests the unit under systemd: it is ready when the server serves, runs as its user, is restarted
+/// after a hang, a kill, or a corrected configuration, and stops cleanly.
+fn serves_as_a_service(root: &Root, port: u16) {
+    let serves = || {
+        four_letter((Ipv4Addr::LOCALHOST, port).into(), b"srvr")
+            .is_ok_and(|text| text.contains("Mode:"))
+    };
+    assert_eq!(root.property("ActiveState"), "active");
+    assert!(serves(), "Type=notify: active is ready");
+    let pid = root.property("MainPID");
+    assert_eq!(root.must(&format!("stat -c %U /proc/{pid}")).trim(), "zookeeper");
+    assert_eq!(root.must("systemctl is-enabled oxkeeper zookeeper").trim(), "enabled\nalias");
+    root.must(
+        "mkdir -p /run/systemd/system/oxkeeper.service.d; printf '[Service]\\nWatchdogSec=2\\n' > \
+         /run/systemd/system/oxkeeper.service.d/test.conf; systemctl daemon-reload; systemctl \
+         restart oxkeeper",
+    );
+    let pid = root.property("MainPID");
+    let last_sign = || {
+        let micros = root.property("WatchdogTimestampMonotonic").parse();
+        Duration::from_micros(micros.expect("a time"))
+    };
+    let first_sign = last_sign();
+    root.until("signs of life come for more than twice the watchdog's time", || {
+        last_sign() > first_sign + Duration::from_secs(5)
+    });
+    assert_eq!(
+        (root.property("MainPID"), root.property("NRestarts").as_str()),
+        (pid.clone(), "0"),
+        "the watchdog is satisfied"
+    );
+    root.must(&format!("kill -STOP {pid}"));
+    root.until("who hangs is started again", || {
+        root.property("NRestarts") == "1" && root.property("ActiveState") == "active" && serves()
+    });
+    assert_ne!(root.property("MainPID"), pid);
+    root.must(&format!("kill -9 {}", root.property("MainPID")));
+    root.until("who was killed is started again", || {
+        root.property("NRestarts") == "2" && root.property("ActiveState") == "active" && serves()
+    });
+    root.must("systemctl stop oxkeeper");
+    assert_eq!(
+        (root.property("Result").as_str(), root.property("ExecMainStatus").as_str(), serves()),
+        ("success", "0", false)
+    );
+    root.must(
+        "cp /etc/zookeeper/conf/zoo.cfg /root/right; echo tickTime=abc >> \
+         /etc/zookeeper/conf/zoo.cfg",
+    );
+    assert_ne!(root.run("systemctl start oxkeeper").code, Some(0));
+    // More often than systemd's default limit of 5 starts in 10 seconds.
+    root.until("it is tried again", || {
+        root.property("NRestarts").parse::<u32>().is_ok_and(|count| count > 5)
+    });
+    root.must("cat /root/right > /etc/zookeeper/conf/zoo.cfg");
+    root.until("it serves as soon as it can", || {
+        root.property("ActiveState") == "active" && serves()
+    });
+}
+
+/// Replaces Debian's packages and their data by ours in a running system, and back, in a new root
+/// directory.
+#[test]
+#[ignore = "waits for cargo xtask soak: a debootstrap and a JRE are fetched"]
+fn debians_packages_are_replaced_and_restored() {
+    let mut root = Root::make();
+    root.must(
+        "apt-get -qq update; apt-get -qq -y --no-install-recommends install zookeeper zookeeperd \
+         zookeeper-bin",
+    );
+    // A custom configuration, and data of Debian's server.
+    let port = free_port();
+    let own = "dataDir=/var/lib/zookeeper\ntickTime=2000\nadmin.enableServer=false\n# mine\n";
+    fs::create_dir(root.path.join("etc/zookeeper/conf_mine")).expect("writable");
+    fs::write(
+        root.path.join("etc/zookeeper/conf_mine/zoo.cfg"),
+        format!("{own}clientPort={port}\n"),
+    )
+    .expect("writable");
+    let super_user = format!(
+        "JAVA_OPTS=\"-Dzookeeper.DigestAuthenticationProvider.superDigest={SUPER_DIGEST}\"\n"
+    );
+    fs::write(root.path.join("etc/zookeeper/conf_mine/environment"), super_user).expect("writable");
+    root.must(
+        "update-alternatives --install /etc/zookeeper/conf zookeeper-conf \
+         /etc/zookeeper/conf_mine 50",
+    );
+    let made = Server::start(Subject::Java38, &Options::usual());
+    let mut client = Conversation::begin(made.address());
+    client.connect("a");
+    client.ask("a", &request::create("/kept", "from Debian's"));
+    client.disconnect("a");
+    let expected: Vec<String> = dump(made.address());
+    must(
+        "cp",
+        &[
+            "-r",
+            text(&made.data_directory().join("version-2")),
+            text(&root.path.join("var/lib/zookeeper/")),
+        ],
+    );
+    drop(made);
+    root.must("chown -R zookeeper:zookeeper /var/lib/zookeeper");
+    root.bring(&built(".deb"));
+    root.boot(Network::Shared);
+    let installed = root.must(
+        "apt-get -y --no-install-recommends install /root/oxkeeper_*.deb /root/oxkeeper-bin_*.deb",
+    );
+    assert!(
+        installed.contains("using the existing configuration in /etc/zookeeper/conf_mine"),
+        "{installed}"
+    );
+    let states = root.must(
+        "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E \
+         '^(zookeeper|zookeeperd|oxkeeper)'",
+    );
+    assert!(
+        states.contains("oxkeeper installed") && !states.contains("zookeeper installed"),
+        "{states}"
+    );
+    // The package has started the service on the old data.
+    wait_until_serving(port, || root.run("journalctl --no-pager -u oxkeeper").output);
+    let kept: Vec<String> = dump((Ipv4Addr::LOCALHOST, port).into());
+    let of_kept = |lines: &[String]| {
+        lines.iter().filter(|line| line.starts_with("/kept")).cloned().collect::<Vec<_>>()
+    };
+    assert_eq!(of_kept(&kept), of_kept(&expected));
+    let status = root.must("/usr/share/zookeeper/bin/zkServer.sh status");
+    assert!(status.contains("Mode: standalone"), "{status}");
+    let read = root.must(&format!(
+        "/usr/share/zookeeper/bin/zkCli.sh -server 127.0.0.1:{port} get /kept 2>&1"
+    ));
+    assert!(read.contains("from Debian's"), "{read}");
+    // Debian's C program, linked with Debian's library, runs with ours.
+    root.must(
+        "apt-get -qq -y --no-install-recommends install /root/liboxkeeper-mt2_*.deb \
+         /root/liboxkeeper-st2_*.deb",
+    );
+    // Debian's package requires its exact revision, which ours provides too.
+    root.must(
+        "test -x /usr/lib/zookeeper/bin/cli_mt; ldd /usr/lib/zookeeper/bin/cli_mt | grep -q \
+         'libzookeeper_mt.so.2 => /'",
+    );
+    let library = root.must("dpkg-query -S libzookeeper_mt.so.2");
+    assert!(library.starts_with("liboxkeeper-mt2"), "{library}");
+    let read =
+        root.must(&format!("/usr/lib/zookeeper/bin/cli_mt 127.0.0.1:{port} 'cmd:get /kept' 2>&1"));
+    assert!(read.contains("from Debian's"), "{read}");
+    for dev in ["mt", "st"] {
+        root.must(&format!(
+            "dpkg -i /root/liboxkeeper-{dev}-dev_*.deb; test -e \
+             /usr/include/zookeeper/zookeeper.h; dpkg --purge liboxkeeper-{dev}-dev"
+        ));
+    }
+    root.must(
+        "apt-get -qq -y --no-install-recommends install libzookeeper-mt2; apt-get -qq -y purge \
+         liboxkeeper-st2 zookeeper-bin",
+    );
+    reloads::reloads_as_a_service(&root, port);
+    serves_as_a_service(&root, port);
+    root.must("systemctl stop oxkeeper");
+    root.deny_services();
+    // Replaces our packages by Debian's, with the same data. `migration` also starts its server.
+    root.must("apt-get -qq -y --no-install-recommends install zookeeper");
+    let states = root.must(
+        "dpkg-query -W -f '${Package} ${db:Status-Status}\\n' | grep -E '^(zookeeper|oxkeeper) '",
+    );
+    assert!(states.contains("zookeeper installed"), "{states}");
+    root.must(
+        "dpkg --purge oxkeeper; test -d /var/lib/zookeeper/version-2; test -e \
+         /etc/zookeeper/conf/zoo.cfg; getent passwd zookeeper",
+    );
+    // Purging our packages on a system without Debian's leaves nothing behind.
+    root.must("apt-get -qq -y purge zookeeper zookeeperd; rm -rf /etc/zookeeper");
+    root.must("apt-get -qq -y --no-install-recommends install /root/oxkeeper_*.deb");
+    root.must(
+        "test -e /etc/zookeeper/conf/zoo.cfg; test -d /var/lib/zookeeper; getent passwd zookeeper",
+    );
+    root.must("apt-get -qq -y purge oxkeeper oxkeeper-bin");
+    let left = root.must(
+        "find / -xdev \\( -name '*oxkeeper*' -o -path '*/etc/zookeeper*' -o -path \
+         /var/lib/zookeeper -o -path /var/log/zookeeper \\) -not -path '/root/*' -not -path \
+         '/proc/*' -not -path '/var/log/*' -not -path '/var/cache/*'",
+    );
+    assert_eq!(left.trim(), "", "purging leaves these behind");
+    assert_ne!(root.run("getent passwd zookeeper").code, Some(0), "the user still exists");
+}

@@ -1,0 +1,448 @@
+//! A running server is replaced by the program on the disk, and no client notices. This file has
+//! what clients keep, in each role. `refusals` has the reloads that must not happen, `rights` the
+//! connections that must not stay, and `crowd` whole ensembles under load. `scripts` and `random`
+//! compare a server that is reloaded with Java's, and `packages` reloads it as a service.
+//!
+//! `OXKEEPER_CASES`: see `mixed`.
+
+mod client;
+mod crowd;
+mod files;
+mod members;
+mod pause;
+mod refusals;
+mod rights;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use client::{CHANGED, CHILDREN, CREATED, Client, DELETED, NO_AUTH, PERSISTENT, RECURSIVE};
+use oxkeeper_compat_tests::client_security;
+use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::ensemble::{Ensemble, Mode, Plan, run_fixed_cases};
+use oxkeeper_compat_tests::released;
+use oxkeeper_compat_tests::reload::{Installation, reload, try_reload};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, oxkeeper_program,
+};
+use oxkeeper_compat_tests::wire::{Reader, Request, acl, op, request};
+use oxkeeper_testkit::{TIMEOUT, wait_until};
+use pause::Pause;
+
+const OURS: Subject = Subject::Oxkeeper;
+
+/// Options with users for SASL, whose file is written into this directory. The clients of these
+/// tests send no pings, so their sessions must outlive a test.
+fn options(directory: &Path) -> Options {
+    let jaas = directory.join("server.jaas");
+    fs::write(&jaas, client_security::JAAS).expect("writable");
+    client_security::with_users(OURS, Options::usual(), &jaas)
+        .line("maxSessionTimeout", &client::TIMEOUT_MS.to_string())
+        .line("maxClientCnxns", "0")
+}
+
+/// A plan whose `syncLimit` leaves a busy machine time for the pause.
+fn plan(directory: &Path, voters: &[Subject], observers: &[Subject]) -> Plan {
+    let options = options(directory).line("preAllocSize", "256");
+    Plan { options, sync_limit: 60, init_limit: 60, ..Plan::new(voters, observers) }
+}
+
+/// A standalone server with a program of its own.
+struct Standalone {
+    server: Server,
+    installation: Installation,
+    _directory: TemporaryDirectory,
+}
+
+impl Standalone {
+    fn start(change: impl FnOnce(Options) -> Options) -> Standalone {
+        let directory = TemporaryDirectory::new();
+        let mut server = Server::prepare(OURS, &change(options(&directory.path)), &directory.path);
+        let installation = Installation::of(&mut server);
+        server.restart();
+        Standalone { server, installation, _directory: directory }
+    }
+}
+
+/// Sets lines of zoo.cfg.
+fn configure(server: &mut Server, lines: &[(&str, &str)]) {
+    for (key, value) in lines {
+        server.options = server.options.clone().line(key, value);
+    }
+    server.write_configuration();
+}
+
+/// Clients of one server, each with something that a reload could lose.
+struct Clients {
+    /// The znode below which they work.
+    top: String,
+    digest: Client,
+    sasl: Client,
+    /// Never writes, so that its session is local where the ensemble has such sessions.
+    watcher: Client,
+    /// Has sent the first half of a request.
+    halfway: (Client, Vec<u8>),
+    /// Has sent the first half of its connect request.
+    arriving: (Connection, Vec<u8>),
+    /// Has asked for more than the sockets hold, and reads nothing.
+    slow: Client,
+    pipelining: Client,
+}
+
+impl Clients {
+    /// Together far more than the buffers of two sockets.
+    const LARGE_REPLIES: usize = 16;
+    const LARGE_BYTES: usize = 900_000;
+    /// Requests before the reload, and again during the pause.
+    const PIPELINED: usize = 100;
+
+    fn prepare(address: SocketAddr, top: &str) -> Clients {
+        let path = |name: &str| format!("{top}{name}");
+        let mut digest = Client::with_digest(address, "alice:alicesecret");
+        let mut sasl = Client::with_sasl(address, "bob", "bobsecret");
+        for name in ["", "/data", "/parent", "/persistent", "/tree", "/quiet", "/half", "/queue"] {
+            digest.must(&request::create(&path(name), ""));
+        }
+        digest.must(&request::create_as(
+            op::CREATE,
+            &path("/large"),
+            Some(&Clients::large()),
+            &[acl(31, "world", "anyone")],
+            0,
+        ));
+        for (client, name) in [(&mut digest, "/alice"), (&mut sasl, "/bob")] {
+            let only_mine = [acl(31, "auth", "")];
+            client.must(&request::create_as(op::CREATE, &path(name), None, &only_mine, 1));
+        }
+
+        let mut watcher = Client::open(address);
+        watcher.must(&request::read(op::DATA, &path("/data"), true));
+        watcher.must(&request::read(op::DATA, &path("/quiet"), true));
+        watcher.must(&request::read(op::CHILDREN, &path("/parent"), true));
+        watcher.ask(&request::read(op::EXISTS, &path("/brief"), true));
+        watcher.must(&request::add_watch(&path("/persistent"), PERSISTENT));
+        watcher.must(&request::add_watch(&path("/tree"), RECURSIVE));
+
+        let mut halfway = Client::open(address);
+        let mut frame = halfway.frame(&request::set_data(&path("/half"), Some(&[7; 70_000]), 0));
+        let second_half = frame.split_off(frame.len() / 2);
+        halfway.connection.send(&frame);
+
+        let mut slow = Client::open(address);
+        for _ in 0..Clients::LARGE_REPLIES {
+            slow.send(&request::read(op::DATA, &path("/large"), false));
+        }
+        let pipelining = Client::open(address);
+
+        let mut arriving = Connection::open(address).expect("an open port");
+        let mut connect = Connect { timeout_ms: client::TIMEOUT_MS, ..Connect::default() }.frame();
+        let rest = connect.split_off(2);
+        arriving.send(&connect);
+
+        let (halfway, arriving) = ((halfway, second_half), (arriving, rest));
+        let top = top.to_owned();
+        Clients { top, digest, sasl, watcher, halfway, arriving, slow, pipelining }
+    }
+
+    /// Data in which a lost or repeated part shows.
+    fn large() -> Vec<u8> {
+        (0..Clients::LARGE_BYTES).map(|at| (at % 251) as u8).collect()
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}{name}", self.top)
+    }
+
+    fn pipeline(&mut self) {
+        for _ in 0..Clients::PIPELINED {
+            self.pipelining.send(&request::create_flags(&self.path("/queue/n"), 2));
+            self.pipelining.send(&request::path(op::ALL_CHILDREN_NUMBER, &self.path("/queue")));
+        }
+    }
+
+    fn finish_frames(&mut self) {
+        self.halfway.0.connection.send(&self.halfway.1);
+        self.arriving.0.send(&self.arriving.1);
+    }
+
+    /// The changes during the pause, each with the event that it causes. A comparison of the trees
+    /// before and after would miss those that undo or repeat another.
+    fn changes(&self) -> Vec<(Request, Option<(i32, String)>)> {
+        let set = |name: &str| request::set_data(&self.path(name), Some(b"new"), -1);
+        let create = |name: &str| request::create(&self.path(name), "");
+        let delete = |name: &str| request::delete(&self.path(name), -1);
+        let event = |kind: i32, name: &str| Some((kind, self.path(name)));
+        vec![
+            (set("/data"), event(CHANGED, "/data")),
+            (set("/data"), None),
+            (create("/brief"), event(CREATED, "/brief")),
+            (delete("/brief"), None),
+            (create("/parent/child"), event(CHILDREN, "/parent")),
+            (set("/persistent"), event(CHANGED, "/persistent")),
+            (set("/persistent"), event(CHANGED, "/persistent")),
+            (create("/persistent/child"), event(CHILDREN, "/persistent")),
+            (create("/tree/leaf"), event(CREATED, "/tree/leaf")),
+            (set("/tree/leaf"), event(CHANGED, "/tree/leaf")),
+            (delete("/tree/leaf"), event(DELETED, "/tree/leaf")),
+        ]
+    }
+
+    fn check_frames(&mut self) {
+        assert_eq!(self.halfway.0.reply().0, 0, "the request that was half read");
+        let (_, body) = self.halfway.0.ask(&request::read(op::DATA, &self.path("/half"), false));
+        assert!(Reader::new(&body).buffer() == Ok(Some(&[7; 70_000][..])), "its data");
+        let response = self.arriving.0.receive(TIMEOUT).expect("a connect response");
+        assert_ne!(Connected::parse(&response).expect("readable").session, 0);
+        let large = Clients::large();
+        for number in 0..Clients::LARGE_REPLIES {
+            let (_, body) = self.slow.reply();
+            assert!(Reader::new(&body).buffer() == Ok(Some(&large[..])), "large reply {number}");
+        }
+        for number in 0..2 * Clients::PIPELINED {
+            let (created, counted) = (self.pipelining.reply().1, self.pipelining.reply().1);
+            let expected = self.path(&format!("/queue/n{number:010}"));
+            assert_eq!(Reader::new(&created).buffer(), Ok(Some(expected.as_bytes())));
+            assert_eq!(Reader::new(&counted).int(), Ok(number as i32 + 1));
+        }
+        // Would meet a reply that was sent twice.
+        for client in [&mut self.halfway.0, &mut self.slow, &mut self.pipelining] {
+            assert_eq!(client.sync(), []);
+        }
+    }
+
+    fn check_watches(&mut self) {
+        let expected: Vec<_> = self.changes().into_iter().filter_map(|(_, event)| event).collect();
+        assert_eq!(self.watcher.sync(), expected, "the changes during the pause");
+        for name in ["/data", "/quiet", "/persistent", "/tree"] {
+            self.digest.must(&request::set_data(&self.path(name), None, -1));
+        }
+        let still_set = ["/quiet", "/persistent", "/tree"].map(|name| (CHANGED, self.path(name)));
+        assert_eq!(self.watcher.sync(), still_set, "the changes after it");
+    }
+
+    fn check_sessions_and_identities(&mut self) {
+        let [alice, bob] =
+            ["/alice", "/bob"].map(|name| request::read(op::DATA, &self.path(name), false));
+        let errors = [&mut self.digest, &mut self.sasl, &mut self.watcher]
+            .map(|client| [client.ask(&alice).0, client.ask(&bob).0]);
+        assert_eq!(errors, [[0, NO_AUTH], [NO_AUTH, 0], [NO_AUTH, NO_AUTH]]);
+        // The znode is ephemeral, and still belongs to its session.
+        self.watcher.must(&request::add_watch(&self.path("/bob"), PERSISTENT));
+        self.sasl.must(&request::bare(op::CLOSE_SESSION));
+        self.watcher.sync();
+        let gone = self.watcher.ask(&request::read(op::EXISTS, &self.path("/bob"), false)).0;
+        assert_eq!(gone, client::NO_NODE);
+        // Makes a local session global, which takes a session that the server knows.
+        self.watcher.must(&request::create_flags(&self.path("/upgraded"), 1));
+    }
+}
+
+/// Reloads a server with clients of every kind. `elsewhere` is another member, which goes on
+/// during the pause.
+fn nobody_notices(
+    server: &Server,
+    installation: &Installation,
+    elsewhere: Option<SocketAddr>,
+    top: &str,
+) {
+    let address = server.address();
+    let mut changer = Client::open(elsewhere.unwrap_or(address));
+    let mut clients = Clients::prepare(address, top);
+    clients.pipeline();
+
+    let pause = Pause::begin(server, installation);
+    clients.pipeline();
+    clients.finish_frames();
+    let changes = clients.changes();
+    changes.iter().for_each(|(change, _)| changer.send(change));
+    let mut wait_for_changes =
+        || changes.iter().for_each(|(change, _)| assert_eq!(changer.reply().0, 0, "{change:?}"));
+    if elsewhere.is_some() {
+        wait_for_changes();
+    }
+    let mut newcomer = Connection::open(address).expect("the backlog takes a connection");
+    newcomer.send(&Connect { timeout_ms: client::TIMEOUT_MS, ..Connect::default() }.frame());
+    let outcome = pause.end();
+    assert!(outcome.code == Some(0) && outcome.output.contains(" 0 closed"), "{outcome:?}");
+    if elsewhere.is_none() {
+        wait_for_changes();
+    }
+
+    let response = newcomer.receive(TIMEOUT).expect("an answer to the connection in the backlog");
+    assert_ne!(Connected::parse(&response).expect("readable").session, 0);
+    clients.check_frames();
+    clients.check_watches();
+    clients.check_sessions_and_identities();
+}
+
+#[test]
+fn clients_of_a_standalone_server_keep_everything() {
+    let Standalone { server, installation, .. } = &Standalone::start(|options| options);
+    nobody_notices(server, installation, None, "/standalone");
+}
+
+/// Voters and observers, of which the last voter leads, and the members to reload.
+type Layout = (Vec<Subject>, Vec<Subject>, Vec<usize>);
+
+#[test]
+fn clients_of_members_keep_everything() {
+    let java = Subject::Java39;
+    let cases: [(&str, Layout); 3] = [
+        ("follower, observer and leader", (vec![OURS; 3], vec![OURS], vec![0, 3, 2])),
+        ("beside a Java follower", (vec![OURS, java, OURS], vec![], vec![0, 2])),
+        ("among five", (vec![OURS; 5], vec![], vec![4, 0])),
+    ];
+    let usual = [cases[0].0, cases[1].0];
+    let cases = cases.into_iter().map(|(name, layout)| (name.to_owned(), layout)).collect();
+    run_fixed_cases("reload", cases, &usual, |name, (voters, observers, reloaded)| {
+        let files = TemporaryDirectory::new();
+        let plan = plan(&files.path, &voters, &observers)
+            .line("localSessionsEnabled", "true")
+            .line("localSessionsUpgradingEnabled", "true");
+        let mut ensemble = Ensemble::new(&format!("reload {name}"), &plan);
+        let installations: Vec<Installation> = ensemble
+            .members
+            .iter_mut()
+            .map(|member| Installation::of(&mut member.server))
+            .collect();
+        ensemble.start_led_by(voters.len() - 1);
+        for index in reloaded {
+            println!("  server {}: {:?}", index + 1, ensemble.mode(index));
+            // A member of ours, whose clients outlast a change of the leader.
+            let other = (0..voters.len()).find(|other| *other != index && voters[*other] == OURS);
+            let (server, elsewhere) =
+                (&ensemble.members[index].server, ensemble.address(other.expect("two of ours")));
+            nobody_notices(server, &installations[index], Some(elsewhere), &format!("/{index}"));
+            assert_ne!(ensemble.mode(index), Some(Mode::Leader));
+        }
+    });
+}
+
+/// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
+#[test]
+#[ignore = "needs the repository's history, and minutes to build that release"]
+fn version_0_2_0_reloads_into_this_one_with_its_clients() {
+    let build = || released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
+    let old = std::env::var_os("OXKEEPER_0_2_0_BIN").map_or_else(build, Into::into);
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("reload 0.2.0", &plan(&files.path, &[OURS; 3], &[]));
+    let installations = [0, 1, 2].map(|at| Installation::of(&mut ensemble.members[at].server));
+    installations.iter().for_each(|installation| installation.link(&old));
+    ensemble.start_led_by(2);
+    for index in [0, 2, 1] {
+        let (server, other) = (&ensemble.members[index].server, ensemble.address((index + 1) % 3));
+        let is_old = || four_letter(server.address(), b"srvr").expect("served").contains("-0.2.0");
+        assert!(is_old());
+        nobody_notices(server, &installations[index], Some(other), &format!("/{index}"));
+        assert!(!is_old());
+    }
+
+    let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
+    server.kill();
+    installation.link(&old);
+    server.restart();
+    installation.link(&oxkeeper_program());
+    // 0.2.0 does not verify its files, so the new binary has to.
+    let snapshot = server.data_directory().join("version-2/snapshot.0");
+    let intact = fs::read(&snapshot).expect("the first snapshot");
+    fs::write(&snapshot, [&intact[..40], &intact[41..]].concat()).expect("writable");
+    assert!(try_reload(server.process_id()).errors.contains("failed verification"));
+    fs::write(&snapshot, intact).expect("writable");
+    nobody_notices(server, installation, None, "/standalone");
+}
+
+/// A ZooKeeper leader does not tell whether a session has moved during the pause.
+#[test]
+fn under_a_java_leader_clients_read_on_and_a_stale_write_is_not_executed() {
+    let cases = [Subject::Java39, Subject::Java38].map(|java| (format!("under {java}"), java));
+    let usual = cases[0].0.clone();
+    run_fixed_cases("reload", cases.into(), &[&usual], |name, java| {
+        let files = TemporaryDirectory::new();
+        let plan = plan(&files.path, &[OURS, OURS, java], &[OURS]);
+        let mut ensemble = Ensemble::new(&format!("reload {name}"), &plan);
+        let reloaded = [0, 3].map(|at| (at, Installation::of(&mut ensemble.members[at].server)));
+        ensemble.start_led_by(2);
+        for (index, installation) in &reloaded {
+            let (server, path) = (&ensemble.members[*index].server, format!("/{index}"));
+            let [mut watcher, mut stale] = [0, 1].map(|_| Client::open(server.address()));
+            assert_eq!(watcher.ask(&request::read(op::EXISTS, &path, true)).0, client::NO_NODE);
+
+            let pause = Pause::begin(server, installation);
+            stale.send(&request::create(&path, ""));
+            let mut moved = Client::with_session(ensemble.address(1), Some(&stale.session));
+            assert_eq!(pause.end().code, Some(0));
+
+            assert_eq!(stale.try_reply(), None);
+            moved.must(&request::create(&path, ""));
+            assert_eq!(watcher.sync(), [(CREATED, path)]);
+        }
+    });
+}
+
+/// With a plain signal, and with a program in another file.
+#[test]
+fn the_process_takes_the_new_program_and_the_new_options() {
+    let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);
+    let (process, address) = (server.process_id(), server.address());
+    let mut client = Client::open(address);
+    let proc = |name: &str| format!("/proc/{process}/{name}");
+    let names = || ["cmdline", "comm"].map(|name| fs::read(proc(name)).expect("it runs"));
+    let before = names();
+    let program = fs::read(oxkeeper_program()).expect("built");
+    for tick_ms in ["600", "700"] {
+        installation.write(&program, 0o755);
+        configure(server, &[("tickTime", tick_ms)]);
+        let sent =
+            std::process::Command::new("kill").args(["-USR2", &process.to_string()]).status();
+        assert!(sent.expect("kill runs").success());
+        server.wait_until("the new options", || {
+            four_letter(address, b"conf")
+                .is_ok_and(|text| text.contains(&format!("tickTime={tick_ms}")))
+        });
+        let inode = |path: &Path| fs::metadata(path).expect("a program").ino();
+        assert_eq!(inode(Path::new(&proc("exe"))), inode(&installation.path));
+        client.must(&request::create(&format!("/{tick_ms}"), ""));
+    }
+    assert_eq!((server.ended(), names()), (None, before));
+    assert_eq!(server.terminate().code(), Some(0), "{}", server.log_tail());
+}
+
+#[test]
+fn many_reloads_leave_nothing_behind() {
+    let Standalone { server, .. } = &Standalone::start(|options| options);
+    let mut client = Client::with_sasl(server.address(), "bob", "bobsecret");
+    client.must(&request::add_watch("/", RECURSIVE));
+    let process = Path::new("/proc").join(server.process_id().to_string());
+    let held = || {
+        let count = |name: &str| fs::read_dir(process.join(name)).expect("it runs").count();
+        let tasks = fs::read_dir(process.join("task")).expect("it runs").flatten();
+        let children: String = tasks
+            .filter_map(|task| fs::read_to_string(task.path().join("children")).ok())
+            .collect();
+        let variables = fs::read(process.join("environ")).expect("it runs");
+        [count("fd"), count("task"), children.len(), variables.split(|byte| *byte == 0).count()]
+    };
+    let rounds = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 500 } else { 20 };
+    let mut first = None;
+    for round in 0..rounds {
+        reload(server);
+        client.must(&request::create(&format!("/{round}"), ""));
+        assert_eq!(client.sync(), [(CREATED, format!("/{round}"))]);
+        first.get_or_insert_with(held);
+    }
+    // A start opens some files, and starts some threads, a moment after it serves.
+    let most = first.expect("a round").map(|count| count + rounds / 4);
+    wait_until(format!("at most {most:?} descriptors, threads, children and variables"), || {
+        held().iter().zip(most).all(|(now, most)| *now <= most)
+    });
+    // Operators who ask at the same time all get their result.
+    let id = server.process_id();
+    let askers: Vec<_> = (0..3).map(|_| std::thread::spawn(move || try_reload(id))).collect();
+    for asker in askers {
+        let outcome = asker.join().expect("no panic");
+        assert_eq!(outcome.code, Some(0), "{outcome:?}");
+    }
+    assert!(client.identities().contains("sasl:bob"));
+}

@@ -1,0 +1,228 @@
+//! All three members are reloaded under load: with a thousand connections, with real clients, and
+//! with a large tree.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use oxkeeper_compat_tests::background::BackgroundClient;
+use oxkeeper_compat_tests::c_library::Implementation;
+use oxkeeper_compat_tests::ensemble::{Ensemble, tree_of};
+use oxkeeper_compat_tests::reload::reload;
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, serves};
+use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_testkit::{SetOnDrop, Wait, wait_until};
+
+use crate::reload::client::{CHANGED, Client, PERSISTENT, RECURSIVE};
+use crate::reload::{OURS, plan};
+
+/// The leader comes in the middle, so that its successor is reloaded, too, or follows a member that
+/// was.
+const TURNS: [usize; 3] = [0, 2, 1];
+
+fn start(name: &str, files: &TemporaryDirectory) -> Ensemble {
+    let mut ensemble = Ensemble::new(name, &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    ensemble
+}
+
+/// Clients that are spread over the members, every second one with SASL. Each writes its own znode
+/// on the condition of its version, which shows a write that was lost or carried out twice, and
+/// watches that of its neighbour on the next member.
+struct Crowd {
+    clients: Vec<Client>,
+    /// Writes of each client.
+    writes: Vec<i32>,
+}
+
+impl Crowd {
+    const THREADS: usize = 10;
+
+    fn gather(ensemble: &Ensemble, count: usize) -> Crowd {
+        let limit = format!("--nofile={}:", count + 2000);
+        let raised = Command::new("prlimit")
+            .args(["--pid", &std::process::id().to_string(), &limit])
+            .status();
+        assert!(raised.expect("prlimit runs").success(), "raise the hard limit of open files");
+        let client = |number: usize| {
+            let address = ensemble.address(number % 3);
+            match number % 2 {
+                0 => Client::open(address),
+                _ => Client::with_sasl(address, "bob", "bobsecret"),
+            }
+        };
+        let mut clients: Vec<Client> = (0..count).map(client).collect();
+        for (number, client) in clients.iter_mut().enumerate() {
+            client.send(&request::create(&format!("/{number}"), ""));
+        }
+        clients.iter_mut().for_each(|client| assert_eq!(client.reply().0, 0));
+        for (number, client) in clients.iter_mut().enumerate() {
+            let mode = if number % 4 < 2 { PERSISTENT } else { RECURSIVE };
+            client.send(&request::path(op::SYNC, "/"));
+            client.send(&request::add_watch(&format!("/{}", (number + 1) % count), mode));
+        }
+        clients
+            .iter_mut()
+            .for_each(|client| assert_eq!((client.reply().0, client.reply().0), (0, 0)));
+        Crowd { clients, writes: vec![0; count] }
+    }
+
+    /// Writes while `meanwhile` runs, which gets a function that waits until every client has
+    /// written again. Returns the longest wait of a request.
+    fn write(&mut self, meanwhile: impl FnOnce(&dyn Fn())) -> Duration {
+        let share = self.clients.len().div_ceil(Crowd::THREADS);
+        let (stop, rounds) =
+            (AtomicBool::new(false), [const { AtomicUsize::new(0) }; Crowd::THREADS]);
+        std::thread::scope(|scope| {
+            let guard = SetOnDrop(&stop);
+            let groups = self.clients.chunks_mut(share).zip(self.writes.chunks_mut(share));
+            let writers: Vec<_> = groups
+                .zip(&rounds)
+                .enumerate()
+                .map(|(group, ((clients, writes), rounds))| {
+                    let stop = &stop;
+                    scope.spawn(move || {
+                        let mut longest = Duration::ZERO;
+                        while !stop.load(Ordering::Relaxed) {
+                            longest = longest.max(write_once(clients, writes, group * share));
+                            rounds.fetch_add(1, Ordering::Relaxed);
+                        }
+                        longest
+                    })
+                })
+                .collect();
+            meanwhile(&|| {
+                for (writer, rounds) in writers.iter().zip(&rounds) {
+                    let wanted = rounds.load(Ordering::Relaxed) + 2;
+                    wait_until("more writes", || {
+                        assert!(!writer.is_finished(), "a client has failed");
+                        rounds.load(Ordering::Relaxed) >= wanted
+                    });
+                }
+            });
+            drop(guard);
+            let longest = writers.into_iter().map(|writer| writer.join().expect("no client fails"));
+            longest.max().unwrap_or_default()
+        })
+    }
+
+    /// Checks that each client has its identity, and has got one event for each write.
+    fn check(&mut self) {
+        let count = self.clients.len();
+        for (number, client) in self.clients.iter_mut().enumerate() {
+            let neighbour = (number + 1) % count;
+            let expected =
+                vec![(CHANGED, format!("/{neighbour}")); self.writes[neighbour] as usize];
+            let events = client.sync();
+            assert!(events == expected, "{number}: {} events of {}", events.len(), expected.len());
+            assert_eq!(client.identities().contains("sasl:bob"), number % 2 == 1, "{number}");
+        }
+        let writes: i32 = self.writes.iter().sum();
+        println!("{count} clients, none disconnected; {writes} writes and events, each once");
+    }
+}
+
+/// Lets these clients write at the same time, and returns how long the last reply took.
+fn write_once(clients: &mut [Client], writes: &mut [i32], first: usize) -> Duration {
+    let begun = Instant::now();
+    for (number, (client, version)) in (first..).zip(clients.iter_mut().zip(&*writes)) {
+        client.send(&request::set_data(&format!("/{number}"), None, *version));
+    }
+    for (client, version) in clients.iter_mut().zip(writes) {
+        assert_eq!(client.reply().0, 0, "write {version}");
+        *version += 1;
+    }
+    begun.elapsed()
+}
+
+#[test]
+fn none_of_a_thousand_clients_notices() {
+    let files = TemporaryDirectory::new();
+    let ensemble = start("reload a thousand", &files);
+    let rounds = if std::env::var("OXKEEPER_CASES").as_deref() == Ok("all") { 30 } else { 1 };
+    let mut crowd = Crowd::gather(&ensemble, 1000);
+    crowd.write(|wait_for_writes| {
+        wait_for_writes();
+        for index in TURNS.repeat(rounds) {
+            print!("server {}: {}", index + 1, reload(&ensemble.members[index].server));
+            wait_for_writes();
+        }
+    });
+    crowd.check();
+    ensemble.assert_same_everywhere();
+}
+
+/// Each client knows one member only, and together they are on all three.
+#[test]
+fn real_clients_see_no_event_of_their_connection() {
+    let files = TemporaryDirectory::new();
+    let ensemble = start("reload under real clients", &files);
+    let on = |index: usize| [ensemble.address(index)];
+    let mut clients = vec![
+        BackgroundClient::java("java-3.9", &on(2)),
+        BackgroundClient::curator(&on(0)),
+        BackgroundClient::kazoo(&on(1)),
+        BackgroundClient::c(Implementation::Original, &on(2)),
+        BackgroundClient::c(Implementation::Ours, &on(1)),
+    ];
+    let all = std::env::var("OXKEEPER_CASES").as_deref() == Ok("all");
+    if all {
+        clients.push(BackgroundClient::java("java-3.8", &on(0)));
+    }
+    for index in TURNS.repeat(if all { 20 } else { 1 }) {
+        clients.iter_mut().for_each(|client| client.wait_for(10, "before a reload"));
+        reload(&ensemble.members[index].server);
+    }
+    for mut client in clients {
+        client.wait_for(10, "after the reloads");
+        let (name, report) = (client.name().to_owned(), client.end());
+        assert_eq!(report.violations(&name), [""; 0], "{report:?}");
+        assert!(report.disconnections == 0 && report.errors.is_empty(), "{name}: {report:?}");
+        let tree = tree_of(ensemble.address(0));
+        assert!(report.acknowledged.iter().all(|path| tree.contains_key(path)), "{name}");
+    }
+}
+
+/// Prints the longest wait of a request beside the time of a start on the same data.
+/// `OXKEEPER_ZNODES` chooses another size.
+#[test]
+#[ignore = "waits for cargo xtask soak: a million znodes"]
+fn the_longest_wait_with_a_million_znodes() {
+    let znodes: usize =
+        std::env::var("OXKEEPER_ZNODES").map_or(1_000_000, |text| text.parse().expect("a number"));
+    let files = TemporaryDirectory::new();
+    let mut ensemble = start("reload a million", &files);
+    let mut filler = Client::open(ensemble.address(2));
+    let data = "d".repeat(100);
+    for parent in (0..znodes / 1000).map(|number| format!("/parent{number}")) {
+        filler.send(&request::create(&parent, &data));
+        (1..1000)
+            .for_each(|child| filler.send(&request::create(&format!("{parent}/{child}"), &data)));
+        (0..1000).for_each(|_| assert_eq!(filler.reply().0, 0));
+    }
+    let mut starts = Vec::new();
+    for index in [0, 1] {
+        Client::open(ensemble.address(index)).sync();
+        ensemble.terminate(index);
+        let begun = Instant::now();
+        ensemble.spawn(index);
+        Wait::DEFAULT.until("the start", || serves(ensemble.address(index)));
+        starts.push(begun.elapsed());
+    }
+    let mut crowd = Crowd::gather(&ensemble, 30);
+    let longest = crowd.write(|wait_for_writes| {
+        for index in TURNS {
+            wait_for_writes();
+            print!("server {}: {}", index + 1, reload(&ensemble.members[index].server));
+        }
+        wait_for_writes();
+    });
+    crowd.check();
+    let start = starts.into_iter().min().expect("two starts");
+    println!(
+        "{znodes} znodes: a start takes {} ms, the longest wait of a request {} ms: {:.2} times",
+        start.as_millis(),
+        longest.as_millis(),
+        longest.as_secs_f64() / start.as_secs_f64()
+    );
+}

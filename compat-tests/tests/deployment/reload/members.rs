@@ -1,0 +1,72 @@
+//! The result of a member's reload says whether it is in the ensemble again.
+
+use std::fs;
+
+use oxkeeper_compat_tests::ensemble::Ensemble;
+use oxkeeper_compat_tests::reload::{BROKEN, Installation, NO_RESULT, reload, try_reload};
+use oxkeeper_compat_tests::subject::{TemporaryDirectory, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::wire::{op, request};
+
+use crate::reload::client::{CHANGED, Client};
+use crate::reload::pause::Pause;
+use crate::reload::{OURS, plan};
+
+/// Sets the host (0), the quorum port (1) or the election port (2) of these servers.
+fn with_field(config: &str, servers: &[u8], field: usize, value: impl Fn() -> String) -> String {
+    let change = |line: &str| match line.split_once('=') {
+        Some((key, address)) if servers.iter().any(|id| key == format!("server.{id}")) => {
+            let old = address.split([':', ';']).nth(field).expect("three fields");
+            format!("{key}={}\n", address.replacen(old, &value(), 1))
+        }
+        _ => format!("{line}\n"),
+    };
+    config.lines().map(change).collect()
+}
+
+#[test]
+fn wrong_server_lines_are_refused_and_right_ones_are_announced() {
+    const CONFIG: &str = "/zookeeper/config";
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("reload members", &plan(&files.path, &[OURS; 3], &[]));
+    ensemble.start_led_by(2);
+    let server = &ensemble.members[2].server;
+    let mut watcher = Client::open(server.address());
+    let right = fs::read_to_string(server.configuration()).expect("written");
+    let port = || free_port().to_string();
+    for (wrong, reason) in [
+        // An empty label fails without a name server.
+        (with_field(&right, &[3], 0, || "mistyped..invalid".to_owned()), "cannot resolve"),
+        (with_field(&right, &[1, 2], 1, port), "cannot join the leader"),
+        (with_field(&right, &[1, 2], 2, port), "cannot join the leader"),
+    ] {
+        fs::write(server.configuration(), wrong).expect("writable");
+        let outcome = try_reload(server.process_id());
+        assert!(outcome.code == Some(BROKEN) && outcome.errors.contains(reason), "{outcome:?}");
+    }
+
+    watcher.must(&request::read(op::DATA, CONFIG, true));
+    let larger = format!("{right}\nserver.4=127.0.0.1:{}:{}:observer\n", port(), port());
+    let binary = oxkeeper_program().canonicalize().expect("built");
+    let running = format!("{} from {}\n", env!("CARGO_PKG_VERSION"), binary.display());
+    for (config, events) in [(right, vec![]), (larger, vec![(CHANGED, CONFIG.to_owned())])] {
+        fs::write(server.configuration(), config).expect("writable");
+        let result = reload(server);
+        assert!(result.ends_with(&running), "{result}");
+        assert_eq!(watcher.sync(), events);
+    }
+}
+
+#[test]
+#[ignore = "the result waits for initLimit"]
+fn a_member_that_does_not_rejoin_reports_a_failure() {
+    let files = TemporaryDirectory::new();
+    let mut ensemble = Ensemble::new("reload outside", &plan(&files.path, &[OURS; 3], &[]));
+    let installation = Installation::of(&mut ensemble.members[0].server);
+    ensemble.start_led_by(2);
+    let _client = Client::open(ensemble.address(0));
+    let pause = Pause::begin(&ensemble.members[0].server, &installation);
+    (1..3).for_each(|other| ensemble.kill(other));
+    let outcome = pause.end();
+    assert_eq!(outcome.code, Some(NO_RESULT), "{outcome:?}");
+    assert!(outcome.errors.contains("0 connections kept, 1 closed"), "{outcome:?}");
+}

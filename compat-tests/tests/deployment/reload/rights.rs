@@ -1,0 +1,199 @@
+//! No connection keeps a right that the new configuration denies, TLS connections end in order, and
+//! no secret reaches a disk.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use oxkeeper_compat_tests::connection::Connection;
+use oxkeeper_compat_tests::reload::reload;
+use oxkeeper_compat_tests::subject::{Server, free_port};
+use oxkeeper_compat_tests::wire::{Reader, op, request};
+
+use crate::reload::client::Client;
+use crate::reload::pause::Pause;
+use crate::reload::{Standalone, configure};
+use oxkeeper_compat_tests::client_security::{JAAS, Tunnel, with_tls};
+
+const USERS: [&str; 5] = ["anonymous", "alice", "bob", "digest super", "sasl super"];
+
+fn log_in(address: SocketAddr) -> [Client; 5] {
+    // The server counts the age of a connection in milliseconds, and no two are to have the same.
+    let aged = |client| {
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        client
+    };
+    [
+        aged(Client::open(address)),
+        aged(Client::with_digest(address, "alice:alicesecret")),
+        aged(Client::with_sasl(address, "bob", "bobsecret")),
+        aged(Client::with_digest(address, "super:secret")),
+        aged(Client::with_sasl(address, "super", "adminsecret")),
+    ]
+}
+
+fn write_users(server: &Server, from: &str, to: &str) {
+    assert!(JAAS.contains(from));
+    fs::write(server.directory.join("server.jaas"), JAAS.replace(from, to)).expect("writable");
+}
+
+#[test]
+fn connections_that_would_not_be_admitted_are_closed() {
+    type Change = fn(&mut Server);
+    let cases: &[(&str, Change, &[&str])] = &[
+        (
+            "a user is added",
+            |server| write_users(server, "user_bob", "user_eve=\"e\" user_bob"),
+            &[],
+        ),
+        ("a user is removed", |server| write_users(server, "user_bob", "user_eve"), &["bob"]),
+        ("a password is changed", |server| write_users(server, "bobsecret", "new"), &["bob"]),
+        (
+            "the super user has another password",
+            |server| {
+                configure(server, &[("DigestAuthenticationProvider.superDigest", "super:b3RoZXI=")])
+            },
+            &["digest super"],
+        ),
+        (
+            "digest is switched off",
+            |server| configure(server, &[("DigestAuthenticationProvider.enabled", "false")]),
+            &["alice", "digest super"],
+        ),
+        (
+            "SASL is required",
+            |server| configure(server, &[("sessionRequireClientSASLAuth", "true")]),
+            &["anonymous", "alice", "digest super"],
+        ),
+        (
+            "digest is required",
+            |server| {
+                configure(
+                    server,
+                    &[("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")],
+                )
+            },
+            &["anonymous", "bob", "sasl super"],
+        ),
+        (
+            "a host may have fewer connections",
+            |server| configure(server, &[("maxClientCnxns", "3")]),
+            &["digest super", "sasl super"],
+        ),
+        (
+            "the port is for TLS only",
+            |server| {
+                server.options = with_tls(server.options.clone(), server.port);
+                configure(server, &[("clientPort", &free_port().to_string())]);
+            },
+            &USERS,
+        ),
+    ];
+    for (name, change, expected) in cases {
+        let Standalone { server, .. } = &mut Standalone::start(|options| options);
+        let mut clients = log_in(server.address());
+        change(server);
+        let result = reload(server);
+        let kept = clients.each_mut().map(Client::is_kept);
+        let closed: Vec<&str> = USERS
+            .into_iter()
+            .zip(kept)
+            .filter(|(_, is_kept)| !is_kept)
+            .map(|(user, _)| user)
+            .collect();
+        assert_eq!(closed, *expected, "{name}: {}", server.log_tail());
+        assert!(result.contains(&format!(" {} closed", closed.len())), "{name}: {result}");
+    }
+}
+
+#[test]
+fn a_port_that_has_moved_is_closed_and_its_sessions_stay() {
+    let Standalone { server, .. } = &mut Standalone::start(|options| options);
+    let earlier = server.address();
+    let mut client = Client::open(earlier);
+    client.must(&request::create_flags("/ephemeral", 1));
+    server.port = free_port();
+    server.write_configuration();
+    reload(server);
+    assert!(!client.is_kept());
+    assert!(Connection::open(earlier).is_err(), "the earlier port is still open");
+    let mut client = Client::with_session(server.address(), Some(&client.session));
+    client.must(&request::read(op::EXISTS, "/ephemeral", false));
+}
+
+/// A client must know of each of its writes whether it was carried out.
+#[test]
+fn tls_connections_are_closed_with_nothing_in_flight() {
+    const IN_FLIGHT: i32 = 20;
+    let port = free_port();
+    let Standalone { server, .. } = &Standalone::start(|options| with_tls(options, port));
+    let tunnel = Tunnel::with_certificate(port);
+    let (mut plain, mut secure) = (Client::open(server.address()), Client::open(tunnel.address));
+    secure.must(&request::create("/queue", ""));
+    secure.must(&request::create_flags("/ephemeral", 1));
+    let (acknowledged, result) = std::thread::scope(|scope| {
+        let create = request::create_flags("/queue/n", 2);
+        (0..IN_FLIGHT).for_each(|_| secure.send(&create));
+        let reloading = scope.spawn(|| reload(server));
+        let (mut acknowledged, mut late) = (0, 0);
+        while let Some((error, _)) = secure.try_reply() {
+            assert_eq!(error, 0);
+            acknowledged += 1;
+            secure.send(&create);
+            // Only the replies that were on their way may arrive after the reload.
+            late += i32::from(reloading.is_finished());
+            assert!(late <= IN_FLIGHT, "the connection is still served");
+        }
+        (acknowledged, reloading.join().expect("a reload"))
+    });
+    assert!(result.contains(" 1 closed"), "{result}");
+    let (_, counted) = plain.ask(&request::path(op::ALL_CHILDREN_NUMBER, "/queue"));
+    assert_eq!(Reader::new(&counted).int(), Ok(acknowledged), "writes that were carried out");
+    let mut again = Client::with_session(tunnel.address, Some(&secure.session));
+    again.must(&request::read(op::EXISTS, "/ephemeral", false));
+}
+
+fn files_below(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).expect("a directory").flatten();
+    entries
+        .flat_map(|entry| match entry.file_type().expect("a type") {
+            kind if kind.is_dir() => files_below(&entry.path()),
+            kind if kind.is_file() => vec![entry.path()],
+            _ => Vec::new(),
+        })
+        .collect()
+}
+
+#[test]
+fn the_state_is_handed_over_in_memory() {
+    const SECRET: &[u8] = b"carol:the password in half a request";
+    let Standalone { server, installation, .. } =
+        &Standalone::start(|options| options.line("preAllocSize", "64"));
+    let mut client = Client::open(server.address());
+    // One write, so that the reply shows that the server has read the beginning of the login.
+    let login = request::auth("digest", SECRET).frame(-4);
+    let mut bytes = client.frame(&request::read(op::EXISTS, "/", false));
+    bytes.extend(&login[..login.len() - 1]);
+    client.connection.send(&bytes);
+    client.reply();
+
+    let pause = Pause::begin(server, installation);
+    let process = Path::new("/proc").join(server.process_id().to_string());
+    let mut places = files_below(&server.directory);
+    places.extend(["cmdline", "environ"].map(|name| process.join(name)));
+    let descriptors = fs::read_dir(process.join("fd")).expect("it runs").flatten();
+    places.extend(descriptors.map(|entry| entry.path()).filter(|path| path.is_file()));
+    let part = &SECRET[..SECRET.len() - 1];
+    places.retain(|path| {
+        fs::read(path).unwrap_or_default().windows(part.len()).any(|window| window == part)
+    });
+    let found: Vec<PathBuf> =
+        places.into_iter().map(|path| fs::read_link(&path).unwrap_or(path)).collect();
+    let is_memory = |path: &PathBuf| path.to_string_lossy().starts_with("/memfd:");
+    assert!(!found.is_empty() && found.iter().all(is_memory), "{found:?}");
+    assert_eq!(pause.end().code, Some(0));
+
+    client.connection.send(&login[login.len() - 1..]);
+    client.connection.receive(oxkeeper_testkit::TIMEOUT).expect("a reply to the login");
+    assert!(client.identities().contains("digest:carol"));
+}

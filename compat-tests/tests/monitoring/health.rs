@@ -1,0 +1,762 @@
+//! Makes a server sick in each way that operators know, and reads at every door what it says: the
+//! words, the probes, the metrics, the tools, the console, the log and the status of the service.
+//! Each table is one sickness. Partitions, full disks and slow syncs need root.
+
+mod calm;
+mod limits;
+mod waiting;
+
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::four_letter::{WORDS, bytes, normalized};
+use oxkeeper_compat_tests::http;
+use oxkeeper_compat_tests::load::connect;
+use oxkeeper_compat_tests::network::Network;
+use oxkeeper_compat_tests::small_disk::SmallDisk;
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, four_letter, free_port, oxkeeper_program,
+};
+use oxkeeper_testkit::Wait;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Where people and programs look.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Door {
+    /// The word `srvr`, which `zkServer.sh status` reads.
+    Srvr,
+    /// The word `mntr`, which collectors read.
+    Mntr,
+    /// The word `hlth` as `VERDICT SERVING KIND:MEMBER...`.
+    Hlth,
+    /// `/readyz` of the AdminServer: its status and all lines.
+    Readyz,
+    /// `/quorumz`.
+    Quorumz,
+    /// `/livez`.
+    Livez,
+    /// `/commands/monitor`, which Java has, too.
+    Monitor,
+    /// `/metrics`.
+    Metrics,
+    /// The log since the beginning of the sickness.
+    Log,
+    /// The status line that the server gives to systemd.
+    Service,
+    /// `oxkeeper status`: its exit code, and what it prints.
+    Status,
+    /// `oxkeeper cli top`.
+    Top,
+    /// The events of the console's last hour.
+    Console,
+}
+use Door::{
+    Console, Hlth, Livez, Log, Metrics, Mntr, Monitor, Quorumz, Readyz, Service, Srvr, Status, Top,
+};
+
+const DOORS: [Door; 13] = [
+    Srvr, Mntr, Hlth, Readyz, Quorumz, Livez, Monitor, Metrics, Log, Service, Status, Top, Console,
+];
+
+/// What a door says: the text contains this.
+type Table = &'static [(Door, &'static str)];
+
+/// What the clients of a sick server get.
+#[derive(Clone, Copy)]
+enum Clients {
+    Served,
+    Reading,
+    Refused,
+}
+
+/// Runs sicknesses at the same time, since each mostly waits for the server's patience to end.
+fn side_by_side(sicknesses: &[(&str, fn())]) {
+    let wanted = std::env::var("OXKEEPER_CASES").ok().filter(|text| text != "all");
+    let sicknesses = sicknesses
+        .iter()
+        .filter(|(name, _)| wanted.as_ref().is_none_or(|text| name.contains(text)));
+    std::thread::scope(|scope| {
+        for (name, sickness) in sicknesses {
+            let thread = std::thread::Builder::new().name((*name).to_owned());
+            thread.spawn_scoped(scope, sickness).expect("a thread");
+        }
+    });
+}
+
+/// The last status that the server has given to its service manager.
+type ServiceStatus = Arc<Mutex<String>>;
+
+/// A server that is asked at all doors.
+struct Patient {
+    name: String,
+    address: SocketAddr,
+    admin: SocketAddr,
+    log: PathBuf,
+    /// Length of the log when the sickness began.
+    healthy_bytes: usize,
+    status: ServiceStatus,
+}
+
+impl Patient {
+    fn says(&self, door: Door) -> String {
+        let word = |word: &str| {
+            four_letter(self.address, word.as_bytes())
+                .unwrap_or_else(|error| format!("{:?}", error.kind()))
+        };
+        let page = |path: &str| match http::get_at(self.admin, path) {
+            Ok(answer) => format!("{} {}", answer.status, answer.text()),
+            Err(error) => format!("{:?}", error.kind()),
+        };
+        let tool = |words: &[&str]| {
+            let output = Command::new(oxkeeper_program())
+                .args(words)
+                .stdin(Stdio::null())
+                .output()
+                .expect("the program runs");
+            let text = [output.stdout, output.stderr].concat();
+            format!("{} {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text))
+        };
+        let address = self.address.to_string();
+        match door {
+            Status => tool(&["status", &address]),
+            Top => tool(&["cli", "-server", &address, "top", "-b"]),
+            Console => page("/api/history"),
+            Srvr => word("srvr"),
+            Mntr => word("mntr"),
+            Hlth => brief(&word("hlth")),
+            Readyz => page("/readyz"),
+            Quorumz => page("/quorumz"),
+            Livez => page("/livez"),
+            Monitor => page("/commands/monitor"),
+            Metrics => page("/metrics"),
+            Log => {
+                let text = std::fs::read(&self.log).expect("a log");
+                String::from_utf8_lossy(text.get(self.healthy_bytes..).unwrap_or_default())
+                    .into_owned()
+            }
+            Service => self.status.lock().expect("no panic").clone(),
+        }
+    }
+
+    /// As [`Self::expect`], for a sickness of which every door has to tell.
+    fn expect_everywhere(&self, what: &str, table: &[(Door, &str)], meanwhile: impl FnMut()) {
+        let silent: Vec<Door> =
+            DOORS.into_iter().filter(|door| table.iter().all(|(named, _)| named != door)).collect();
+        assert!(silent.is_empty(), "{what}: the table lacks {silent:?}");
+        self.expect(what, table, meanwhile);
+    }
+
+    /// Waits until every door says what the table demands.
+    fn expect(&self, what: &str, table: &[(Door, &str)], mut meanwhile: impl FnMut()) {
+        for (door, text) in table {
+            let outcome = Wait::DEFAULT.every(Duration::from_millis(100)).poll(|| {
+                let said = self.says(*door);
+                if said.contains(text) {
+                    return Ok(());
+                }
+                meanwhile();
+                Err(said)
+            });
+            if let Err(said) = outcome {
+                let (name, health) = (&self.name, self.says(Hlth));
+                panic!("{name}: {what}: {door:?} does not say {text:?} but:\n{said}\n{health}");
+            }
+        }
+    }
+
+    /// Waits until every door tells of a finding whose text begins with `text`, and shows what
+    /// clients get meanwhile. `kind` may end with `:MEMBER`.
+    fn reports(&self, kind: &str, text: &str, clients: Clients) {
+        const NOT_SERVING: &str = "not currently serving";
+        let name = kind.split(':').next().expect("a name");
+        let metric = format!("oxkeeper_findings{{kind=\"{name}\"}} 1.0");
+        let [srvr, mntr, monitor, quorumz, service, status] = match clients {
+            Clients::Served => {
+                ["Mode: ", "zk_oxkeeper_serving\t1", "serving\" : 1", "200 ", ", but ", "0 "]
+            }
+            Clients::Reading => {
+                ["Mode: ", "zk_oxkeeper_serving\t0", "serving\" : 0", "503 ", "reads only: ", "1 "]
+            }
+            Clients::Refused => [NOT_SERVING, NOT_SERVING, "500 ", "503 ", "not serving: ", "1 "],
+        };
+        let table = [
+            (Hlth, kind),
+            (Srvr, srvr),
+            (Mntr, mntr),
+            (Monitor, monitor),
+            (Readyz, text),
+            (Quorumz, quorumz),
+            (Livez, "200 ok"),
+            (Metrics, &metric),
+            (Log, &format!("Health: {text}")),
+            (Service, service),
+            (Status, text),
+            // Of a server that does not serve, `top` shows the worst finding only.
+            (Top, if matches!(clients, Clients::Refused) { service } else { text }),
+            (Console, text),
+        ];
+        self.expect_everywhere(kind, &table, || {});
+        let said = self.says(Status);
+        assert!(said.starts_with(status), "{kind}: {said}");
+    }
+
+    fn becomes_well(&self) {
+        self.expect("the advice was followed", &[(Hlth, "well all."), (Quorumz, "200 ")], || {});
+    }
+
+    fn falls_sick(&mut self) {
+        self.healthy_bytes = std::fs::metadata(&self.log).expect("a log").len() as usize;
+    }
+}
+
+/// Returns the value as `VERDICT SERVING KIND:MEMBER...`, with all findings but notes.
+fn brief(json: &str) -> String {
+    let Ok(health) = serde_json::from_str::<serde_json::Value>(json) else {
+        return json.to_owned();
+    };
+    let word = |value: &serde_json::Value| value.as_str().unwrap_or("?").to_owned();
+    let mut words = vec![word(&health["verdict"]), word(&health["serving"])];
+    for finding in health["findings"]
+        .as_array()
+        .expect("findings")
+        .iter()
+        .filter(|finding| finding["severity"] != "note")
+    {
+        assert!(
+            finding["since_ms"].as_i64() <= health["now_ms"].as_i64() && finding["remedy"] != "",
+            "{finding}"
+        );
+        words.push(match finding["member"].as_i64() {
+            Some(member) => format!("{}:{member}", word(&finding["kind"])),
+            None => word(&finding["kind"]),
+        });
+    }
+    words.join(" ") + "."
+}
+
+/// Three members with AdminServers and service managers of their own. Server 3 leads.
+struct Ward {
+    ensemble: Ensemble,
+    patients: Vec<Patient>,
+    /// Holds the sockets.
+    _directory: TemporaryDirectory,
+}
+
+impl Ward {
+    fn open(name: &str, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
+        Ward::of(Ensemble::new(name, &plan()), prepare)
+    }
+
+    fn of(ensemble: Ensemble, prepare: impl FnOnce(&mut Ensemble)) -> Ward {
+        let mut ward = Ward::unstarted(ensemble);
+        prepare(&mut ward.ensemble);
+        ward.ensemble.start_led_by(2);
+        ward.is_well();
+        ward
+    }
+
+    fn unstarted(mut ensemble: Ensemble) -> Ward {
+        let directory = TemporaryDirectory::new();
+        let patient = |index: usize, ensemble: &mut Ensemble| {
+            let (path, service) = service_manager(&directory, index);
+            let server = &mut ensemble.members[index].server;
+            server.options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
+            patient(
+                &format!("server {}", index + 1),
+                server,
+                SocketAddr::new(server.address().ip(), 8080),
+                service,
+            )
+        };
+        let patients =
+            ensemble.all_members().into_iter().map(|index| patient(index, &mut ensemble)).collect();
+        Ward { ensemble, patients, _directory: directory }
+    }
+
+    fn is_well(&self) {
+        for (index, table) in [FOLLOWER_WELL, FOLLOWER_WELL, LEADER_WELL].into_iter().enumerate() {
+            self.patients[index].expect("all is well", table, || {});
+        }
+    }
+
+    /// Waits until all members serve and say so, whoever leads.
+    fn recovers(&self) {
+        self.ensemble.wait_for_leader();
+        self.patients
+            .iter()
+            .for_each(|patient| patient.expect("all is well again", RECOVERED, || {}));
+    }
+}
+
+fn plan() -> Plan {
+    Plan::new(&[Subject::Oxkeeper; 3], &[]).with_admin()
+}
+
+/// Reads what the server sends, for as long as the status is of interest. The socket takes only a
+/// few messages that nobody reads.
+fn service_manager(directory: &TemporaryDirectory, number: usize) -> (String, ServiceStatus) {
+    let path = directory.path.join(format!("notify{number}"));
+    let socket = UnixDatagram::bind(&path).expect("a socket");
+    socket.set_read_timeout(Some(Duration::from_secs(1))).expect("a socket");
+    let status = ServiceStatus::default();
+    let wanted = Arc::downgrade(&status);
+    std::thread::spawn(move || {
+        let mut datagram = [0; 4096];
+        while let Some(status) = wanted.upgrade() {
+            let length = socket.recv(&mut datagram).unwrap_or(0);
+            let text = String::from_utf8_lossy(&datagram[..length]);
+            if let Some(line) = text.lines().find_map(|line| line.strip_prefix("STATUS=")) {
+                line.clone_into(&mut status.lock().expect("no panic"));
+            }
+        }
+    });
+    (path.display().to_string(), status)
+}
+
+fn patient(name: &str, server: &Server, admin: SocketAddr, status: ServiceStatus) -> Patient {
+    let (address, log) = (server.address(), server.log_path());
+    Patient { name: name.to_owned(), address, admin, log, healthy_bytes: 0, status }
+}
+
+const LEADER_WELL: Table = &[
+    (Hlth, "well all."),
+    (Srvr, "Mode: leader"),
+    (Mntr, "zk_oxkeeper_serving\t1\nzk_oxkeeper_disk_full\t0\nzk_oxkeeper_missing_members\t0\n"),
+    (Readyz, "200 ok, leader"),
+    (Quorumz, "200 ok, leader"),
+    (Livez, "200 ok"),
+    (Metrics, "\noxkeeper_serving 1.0\n"),
+    (Service, "ok, leader"),
+];
+const FOLLOWER_WELL: Table = &[
+    (Hlth, "well all."),
+    (Srvr, "Mode: follower"),
+    (Readyz, "200 ok, follower"),
+    (Quorumz, "200 ok, follower"),
+    (Service, "ok, follower"),
+];
+const RECOVERED: Table = &[
+    (Hlth, " all"),
+    (Hlth, "well all."),
+    (Readyz, "200 ok, "),
+    (Quorumz, "200 ok, "),
+    (Service, "ok, "),
+    (Log, "Health: resolved: "),
+];
+
+#[test]
+fn a_member_is_killed() {
+    let mut ward = Ward::open("health: killed", |_| {});
+    ward.patients.iter_mut().for_each(Patient::falls_sick);
+    ward.ensemble.kill(0);
+    const AT_THE_LEADER: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Srvr, "Mode: leader"),
+        (Mntr, "zk_oxkeeper_missing_members\t1"),
+        (Mntr, "zk_synced_followers\t1"),
+        (Readyz, "200 ok, leader"),
+        (Readyz, "warning: server 1 is missing (since "),
+        (Quorumz, "200 ok, leader"),
+        (Metrics, "oxkeeper_missing_members 1.0"),
+        (Metrics, "oxkeeper_findings{kind=\"member-missing\"} 1.0"),
+        (Livez, "200 ok"),
+        (Monitor, "\"oxkeeper_missing_members\" : 1"),
+        (Log, "Health: server 1 is missing since "),
+        (Service, "leader, but server 1 is missing (since "),
+        (Status, "warning: server 1 is missing, for "),
+        (Status, "0 "),
+        (Top, "server 1 is missing, for "),
+        (Console, "server 1 is missing"),
+    ];
+    ward.patients[2].expect_everywhere("a follower is killed", AT_THE_LEADER, || {});
+    const AT_THE_OTHER: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Readyz, "200 ok, follower"),
+        (Log, "Health: server 1 is missing since "),
+    ];
+    ward.patients[1].expect("the other follower is killed", AT_THE_OTHER, || {});
+    ward.ensemble.start(0);
+    ward.patients.remove(0);
+    ward.recovers();
+}
+
+#[test]
+fn a_member_stands_still() {
+    let mut ward = Ward::open("health: paused", |_| {});
+    ward.patients.iter_mut().for_each(Patient::falls_sick);
+    ward.ensemble.pause(0);
+    const PAUSED: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Srvr, "Mode: leader"),
+        (Mntr, "zk_oxkeeper_missing_members\t1"),
+        (Monitor, "\"oxkeeper_missing_members\" : 1"),
+        (Quorumz, "200 ok, leader"),
+        (Livez, "200 ok"),
+        (Status, "warning: server 1 is missing, for "),
+        (Top, "server 1 is missing, for "),
+        (Console, "server 1 is missing"),
+        (Readyz, "200 ok, leader"),
+        (Metrics, "oxkeeper_missing_members 1.0"),
+        (Log, "Health: server 1 is missing since "),
+        (Service, "leader, but server 1 is missing (since "),
+    ];
+    ward.patients[2].expect_everywhere("a follower stands still", PAUSED, || {});
+    ward.ensemble.resume(0);
+    ward.patients.swap_remove(0);
+    ward.patients.truncate(1);
+    ward.recovers();
+}
+
+/// What a member says that has lost all others.
+const NO_QUORUM: Table = &[
+    (Hlth, "critical none no-quorum."),
+    (Srvr, "This ZooKeeper instance is not currently serving requests"),
+    (Mntr, "This ZooKeeper instance is not currently serving requests"),
+    (Readyz, "503 not serving requests\ncritical: no quorum: servers "),
+    (Quorumz, "503 not serving requests"),
+    (Livez, "200 ok"),
+    (Monitor, "500 "),
+    (Metrics, "\noxkeeper_serving 0.0\n"),
+    (Metrics, "oxkeeper_findings{kind=\"no-quorum\"} 1.0"),
+    (Log, "Health: no quorum: servers "),
+    (Service, "not serving: no quorum: servers "),
+    (Status, "1 "),
+    (Status, "critical: no quorum: servers "),
+    (Top, "not serving: no quorum: servers "),
+    (Console, "no quorum: servers "),
+];
+
+#[test]
+fn the_quorum_is_lost() {
+    let mut ward = Ward::open("health: no quorum", |_| {});
+    ward.patients.iter_mut().for_each(Patient::falls_sick);
+    ward.ensemble.kill(1);
+    ward.ensemble.kill(2);
+    ward.patients[0].expect_everywhere("the others are killed", NO_QUORUM, || {});
+    assert!(
+        ward.patients[0].says(Readyz).contains("no quorum: servers 2 and 3 are missing (since "),
+        "{}",
+        ward.patients[0].says(Readyz)
+    );
+    ward.ensemble.start_all();
+    ward.patients.truncate(1);
+    ward.recovers();
+}
+
+#[test]
+fn a_member_is_cut_off() {
+    let mut network = Network::new(3);
+    let mut ward = Ward::of(Ensemble::at("health: partition", &plan(), network.site()), |_| {});
+    ward.patients.iter_mut().for_each(Patient::falls_sick);
+    network.cut_only(
+        &Network::links(3).into_iter().filter(|(from, to)| *from == 0 || *to == 0).collect(),
+    );
+    const AT_THE_LEADER: Table = &[
+        (Hlth, "warning all member-missing:1."),
+        (Readyz, "200 ok, leader"),
+        (Log, "Health: server 1 is missing since "),
+    ];
+    ward.patients[2].expect("a follower is cut off", AT_THE_LEADER, || {});
+    ward.patients[0].expect_everywhere("it is cut off", NO_QUORUM, || {});
+    network.heal();
+    ward.patients.swap_remove(1);
+    ward.recovers();
+}
+
+/// Returns what monitors get from a member whose ensemble never had a quorum: all words, and the
+/// status and error of the commands.
+fn without_quorum(subject: Subject) -> BTreeMap<String, Vec<String>> {
+    let mut ensemble = Ensemble::new(
+        &format!("health: {subject} without a quorum"),
+        &Plan::new(&[subject; 3], &[]).with_admin(),
+    );
+    ensemble.spawn(0);
+    let address = ensemble.address(0);
+    let admin = SocketAddr::new(address.ip(), 8080);
+    Wait::DEFAULT.every(Duration::from_millis(200)).until(
+        format!("the start of {subject}"),
+        || {
+            http::get_at(admin, "/commands/ruok").is_ok()
+                && four_letter(address, b"srvr")
+                    .is_ok_and(|text| text.contains("not currently serving"))
+        },
+    );
+    let mut answers: BTreeMap<String, Vec<String>> = WORDS
+        .iter()
+        .map(|(word, shape)| {
+            (
+                (*word).to_owned(),
+                normalized(*shape, &four_letter(address, &bytes(word)).unwrap_or_default()),
+            )
+        })
+        .collect();
+    for command in [
+        "monitor",
+        "server_stats",
+        "stats",
+        "leader",
+        "zabstate",
+        "is_read_only",
+        "ruok",
+        "connections",
+        "watches",
+        "voting_view",
+    ] {
+        let answer = http::get_at(admin, &format!("/commands/{command}")).expect("an answer");
+        // With its 500 Java sends a page with the trace of an exception.
+        let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let error = if answer.status == 200 { json["error"].to_string() } else { String::new() };
+        answers.insert(format!("/commands/{command}"), vec![answer.status.to_string(), error]);
+    }
+    answers
+}
+
+#[test]
+fn monitors_get_what_java_gives_them_without_a_quorum() {
+    assert_eq!(without_quorum(Subject::Oxkeeper), without_quorum(Subject::Java39));
+}
+
+/// A standalone server with an AdminServer and a service manager, and with more lines.
+fn alone(directory: &TemporaryDirectory, options: Options) -> (Server, Patient) {
+    let (path, service) = service_manager(directory, 0);
+    let admin = free_port();
+    let mut options = options
+        .line("forceSync", "yes")
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &admin.to_string());
+    options.environment.push(("NOTIFY_SOCKET".to_owned(), path));
+    let server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
+    let mut patient =
+        patient("the server", &server, SocketAddr::new(server.address().ip(), admin), service);
+    patient.expect(
+        "all is well",
+        &[(Hlth, "well all."), (Readyz, "200 ok, standalone"), (Service, "ok, standalone")],
+        || {},
+    );
+    patient.falls_sick();
+    (server, patient)
+}
+
+#[test]
+fn the_disk_is_full() {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(directory.path.join("small"));
+    let options = Options::usual()
+        .line("preAllocSize", "64")
+        .line("dataDir", &disk.path.join("data").display().to_string());
+    let (server, patient) = alone(&directory, options);
+    disk.fill();
+    const FULL: Table = &[
+        (Hlth, "critical reads disk-full."),
+        (Srvr, "Mode: standalone"),
+        (Mntr, "zk_oxkeeper_serving\t0\nzk_oxkeeper_disk_full\t1"),
+        (Readyz, "503 the disk is full: reads only\ncritical: the disk is full (since "),
+        (Quorumz, "503 the disk is full: reads only"),
+        (Livez, "200 ok"),
+        (Metrics, "\noxkeeper_disk_full 1.0\n"),
+        (Log, "Health: the disk is full since "),
+        (Service, "reads only: the disk is full (since "),
+        (Monitor, "\"oxkeeper_disk_full\" : 1"),
+        (Status, "1 "),
+        (Status, "critical: the disk is full, for "),
+        (Top, "the disk is full, for "),
+        (Console, "the disk is full"),
+    ];
+    // Each new session is a write.
+    patient.expect_everywhere("the disk is full", FULL, || {
+        drop(connect(server.address(), None, 1000))
+    });
+    disk.make_room();
+    patient.expect(
+        "there is room",
+        &[
+            (Hlth, "well all."),
+            (Readyz, "200 ok, standalone"),
+            (Log, "Health: resolved: the disk is full"),
+        ],
+        || {},
+    );
+}
+
+/// Slows the syncs of a process down, until it is dropped.
+struct Strace(Child);
+
+impl Strace {
+    fn delay_syncs(process_id: u32, delay: Duration) -> Strace {
+        let inject = format!("inject=fdatasync,fsync:delay_enter={}", delay.as_micros());
+        let mut strace = Command::new("strace");
+        strace.args([
+            "-f",
+            "-qq",
+            "-e",
+            "trace=fdatasync,fsync",
+            "-e",
+            &inject,
+            "-p",
+            &process_id.to_string(),
+        ]);
+        let child = strace.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        Strace(child.expect("strace is there: run `cargo xtask prerequisites`"))
+    }
+}
+
+impl Drop for Strace {
+    fn drop(&mut self) {
+        // SIGTERM lets it detach from the server.
+        let _ = Command::new("kill").arg(self.0.id().to_string()).status();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn the_disk_is_slow() {
+    let directory = TemporaryDirectory::new();
+    let (server, patient) = alone(&directory, Options::usual());
+    let slow = Strace::delay_syncs(server.process_id(), Duration::from_millis(2500));
+    const SLOW: Table = &[
+        (Hlth, "warning all slow-syncs."),
+        (Srvr, "Mode: standalone"),
+        (Mntr, "zk_oxkeeper_findings\t1"),
+        (Monitor, "\"oxkeeper_findings\" : 1"),
+        (Quorumz, "200 ok, standalone"),
+        (Livez, "200 ok"),
+        (Status, "of the transaction log "),
+        (Top, "of the transaction log "),
+        (Console, "of the transaction log "),
+        (Readyz, "200 ok, standalone"),
+        (Readyz, "of the transaction log "),
+        (Metrics, "oxkeeper_findings{kind=\"slow-syncs\"} 1.0"),
+        (Log, "of the transaction log "),
+        (Service, "standalone, but "),
+    ];
+    patient.expect_everywhere("the disk is slow", SLOW, || {
+        drop(connect(server.address(), None, 10_000))
+    });
+    drop(slow);
+}
+
+/// Makes a library that sets the clock of a process forward by an hour.
+fn clock_ahead(directory: &Path) -> String {
+    const SOURCE: &str = r#"
+        #define _GNU_SOURCE
+        #include <dlfcn.h>
+        #include <time.h>
+        int clock_gettime(clockid_t clock, struct timespec *at) {
+            static int (*real)(clockid_t, struct timespec *);
+            if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, "clock_gettime");
+            int result = real(clock, at);
+            if (result == 0 && clock == CLOCK_REALTIME) at->tv_sec += 3600;
+            return result;
+        }
+    "#;
+    let (source, library) = (directory.join("clock.c"), directory.join("clock.so"));
+    std::fs::write(&source, SOURCE).expect("a file");
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .arg("-ldl")
+        .status();
+    assert!(compiled.expect("there is a C compiler").success());
+    library.display().to_string()
+}
+
+#[test]
+fn a_clock_is_wrong() {
+    let directory = TemporaryDirectory::new();
+    let library = clock_ahead(&directory.path);
+    let ward = Ward::open("health: clock", |ensemble| {
+        ensemble.members[0].server.options.environment.push(("LD_PRELOAD".to_owned(), library));
+    });
+    let leader = ward.ensemble.address(2);
+    const AHEAD: Table = &[
+        (Hlth, "warning all clock."),
+        (Srvr, "Mode: follower"),
+        (Mntr, "zk_oxkeeper_findings\t1"),
+        (Monitor, "\"oxkeeper_findings\" : 1"),
+        (Quorumz, "200 ok, follower"),
+        (Livez, "200 ok"),
+        (Status, "warning: the clock is 3"),
+        (Top, "the clock is 3"),
+        (Console, "the clock is 3"),
+        (Readyz, "200 ok, follower\nwarning: the clock is 3"),
+        (Metrics, "oxkeeper_findings{kind=\"clock\"} 1.0"),
+        (Log, "ahead of the leader's"),
+        (Service, "follower, but the clock is 3"),
+    ];
+    // The time in a transaction is the leader's.
+    ward.patients[0].expect_everywhere("the clock is an hour ahead", AHEAD, || {
+        drop(connect(leader, None, 1000))
+    });
+    ward.patients[2].expect("the leader's is right", &[(Hlth, "well all.")], || {});
+}
+
+/// Makes a certificate for a year of which so many days are left, with its key, and puts it in place
+/// in one step.
+fn certificate(file: &Path, days: u32) {
+    let day = Duration::from_secs(86_400);
+    let now = std::time::UNIX_EPOCH.elapsed().expect("a clock after 1970");
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, "localhost");
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + now + day * days;
+    params.not_before = params.not_after - day * 366;
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let certificate = params.self_signed(&key).expect("a certificate");
+    let new = file.with_extension("new");
+    std::fs::write(&new, key.serialize_pem() + &certificate.pem()).expect("a file");
+    std::fs::rename(new, file).expect("a file");
+}
+
+#[test]
+fn a_certificate_ends_soon() {
+    let directory = TemporaryDirectory::new();
+    let file = directory.path.join("server.pem");
+    certificate(&file, 365);
+    let store = file.display().to_string();
+    let options = Options::usual()
+        .line("secureClientPort", &free_port().to_string())
+        .line("ssl.keyStore.location", &store)
+        .line("ssl.clientAuth", "none");
+    let (_server, patient) = alone(&directory, options);
+    certificate(&file, 10);
+    const NEAR: &str = " for the client port expires soon, on 20";
+    const ENDING: Table = &[
+        (Hlth, "warning all certificate."),
+        (Srvr, "Mode: standalone"),
+        (Mntr, "zk_oxkeeper_findings\t1"),
+        (Monitor, "\"oxkeeper_findings\" : 1"),
+        (Status, "warning: the certificate \"CN=localhost\""),
+        (Status, NEAR),
+        (Top, NEAR),
+        (Console, NEAR),
+        (Readyz, "200 ok, standalone\nwarning: the certificate \"CN=localhost\""),
+        (Readyz, NEAR),
+        (Quorumz, "200 ok, standalone"),
+        (Livez, "200 ok"),
+        (Metrics, "oxkeeper_findings{kind=\"certificate\"} 1.0"),
+        (Log, "Health: the certificate \"CN=localhost\" for the client port expires soon"),
+        (Service, "standalone, but the certificate \"CN=localhost\""),
+        (Service, NEAR),
+    ];
+    patient.expect_everywhere("a certificate ends soon", ENDING, || {});
+    certificate(&file, 1);
+    const ENDS: Table = &[
+        (Hlth, "critical all certificate."),
+        (Readyz, "200 ok, standalone\ncritical: the certificate \"CN=localhost\""),
+        (Service, NEAR),
+    ];
+    patient.expect("a certificate ends today", ENDS, || {});
+    certificate(&file, 365);
+    patient.expect(
+        "it is renewed",
+        &[
+            (Hlth, "well all."),
+            (Log, "Health: resolved: the certificate "),
+            (Service, "ok, standalone"),
+        ],
+        || {},
+    );
+}

@@ -1,0 +1,249 @@
+//! Which certificates are accepted, beside ZooKeeper's trust manager on the JDK: in real
+//! handshakes, as the server and when dialling. `openssl` makes the certificates.
+//!
+//! The version of TLS matters only for the key that signs the handshake, and the role only for the
+//! peer's own certificate. The other set-ups try both only with `OXKEEPER_CASES=all`.
+
+mod crl_scopes;
+mod issuing;
+mod set_ups;
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::Duration;
+
+use issuing::{AUTHORITY, ENDED, Files, LEAF};
+use oxkeeper_compat_tests::c_library::output_within;
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, class_path, four_letter, free_port, oxkeeper_program, workspace,
+};
+use oxkeeper_server::tls::{self, Context, Family, Phase, PortMode, Side};
+use oxkeeper_testkit::{ChildGuard, wait_for};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const VERSIONS: [&str; 2] = ["TLSv1.3", "TLSv1.2"];
+
+/// The set-ups that are judged otherwise than by Java, whether we accept them, and in which
+/// versions. `docs/reference/compatibility.md` gives the reasons.
+const DIFFERENCES: &[(&str, bool, &[&str])] = &[
+    ("key ED448", false, &VERSIONS),
+    ("key RSA-PSS:2048", false, &["TLSv1.2"]),
+    ("signed with ED448", false, &VERSIONS),
+    ("limit of the root broken", false, &VERSIONS),
+    ("permitted domain, only /CN=alice", true, &VERSIONS),
+    ("trusted issuer of version 1", false, &VERSIONS),
+    ("leaf for Netscape's servers", true, &VERSIONS),
+    ("signed with RSA:2048 -md sha224", true, &["TLSv1.3"]),
+];
+
+/// The key store and the trust store of one end.
+type Stores<'a> = [&'a str; 2];
+
+/// `Peer.java`.
+struct Java {
+    process: ChildGuard,
+    answers: BufReader<ChildStdout>,
+}
+
+impl Java {
+    fn start() -> Self {
+        let mut command = Command::new("java");
+        command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]);
+        command.arg(class_path(Subject::Java39));
+        command
+            .arg(workspace().join("compat-tests/tests/security/certificate_validation/Peer.java"));
+        let mut process = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        Self { answers: BufReader::new(process.stdout.take().unwrap()), process }
+    }
+
+    fn tell(&mut self, words: &[&str]) {
+        writeln!(self.process.stdin.as_mut().unwrap(), "{}", words.join("\t")).unwrap();
+    }
+
+    fn verdict(&mut self) -> Result<(), String> {
+        let mut line = String::new();
+        assert_ne!(self.answers.read_line(&mut line).unwrap(), 0, "Java has ended");
+        if line == "served\n" { Ok(()) } else { Err(line) }
+    }
+
+    /// Java is at both ends.
+    fn alone(&mut self, version: &str, server: Stores, client: Stores) -> Result<(), String> {
+        self.tell(&[version, "both", server[0], server[1], client[0], client[1]]);
+        self.verdict()
+    }
+
+    /// We are at one end.
+    fn meet(&mut self, version: &str, side: Side, own: Stores, its: Stores) -> Result<(), String> {
+        let context = context(version, side, own)?;
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port().to_string();
+        let role = if side == Side::Server { "dial" } else { "accept" };
+        self.tell(&[version, &port, role, its[0], its[1]]);
+        let ours = exchange(&context, listener.accept().unwrap().0);
+        ours.and(self.verdict())
+    }
+}
+
+fn context(version: &str, side: Side, [keys, trust]: Stores) -> Result<Context, String> {
+    let lookup = |name: &str| match name {
+        "ssl.keyStore.location" => Some(keys.to_owned()),
+        "ssl.trustStore.location" => Some(trust.to_owned()),
+        "ssl.enabledProtocols" => Some(version.to_owned()),
+        "ssl.hostnameVerification" => Some("false".to_owned()),
+        _ => None,
+    };
+    let options = tls::Options::read(Family::Client, true, &lookup).unwrap();
+    Context::open(options, side).map_err(|error| error.to_string())
+}
+
+/// Makes the handshake, sends a byte and waits for one.
+fn exchange(context: &Context, mut stream: TcpStream) -> Result<(), String> {
+    stream.set_nodelay(true).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut session = match context.side() {
+        Side::Server => context.accept(PortMode::Tls, &[]),
+        _ => context.dial(&["localhost"]),
+    };
+    let (mut buffer, mut length) = ([0; 16_384], 0);
+    let (mut plain, mut unsent, mut has_sent) = (Vec::new(), Vec::new(), false);
+    loop {
+        let result = session.receive(&mut buffer[..length], &mut plain, &mut unsent);
+        if session.phase() == Phase::Open && !std::mem::replace(&mut has_sent, true) {
+            session.send(&[1], &mut unsent).unwrap();
+        }
+        // A peer that has refused us may be gone already.
+        let _ = stream.write_all(&std::mem::take(&mut unsent));
+        result.map_err(|error| error.to_string())?;
+        if !plain.is_empty() {
+            return Ok(());
+        }
+        length = stream.read(&mut buffer).map_err(|error| error.to_string())?;
+        if length == 0 {
+            return Err("closed".to_owned());
+        }
+    }
+}
+
+#[test]
+fn chains_are_judged_as_by_java() {
+    let (files, mut java) = (Files::new(), Java::start());
+    let usual = files.request("/CN=judge", None, LEAF).make();
+    let (usual_keys, usual_trust) = (files.key_store(&[&usual]), files.trust_store(&[&usual]));
+    let is_long = std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all");
+    let (set_ups, mut faults, mut counts) = (set_ups::all(&files), Vec::new(), [0, 0]);
+    for set_ups::SetUp { name, trust_store, key_store } in &set_ups {
+        let (judge, peer) = ([&*usual_keys, trust_store], [&**key_store, &usual_trust]);
+        let is_of_key = name.starts_with("key ");
+        for version in &VERSIONS[..if is_of_key || is_long { 2 } else { 1 }] {
+            let different = DIFFERENCES.iter().find(|it| it.0 == name && it.2.contains(version));
+            let roles = [(Side::Server, Side::Client), (Side::Client, Side::Server)];
+            let is_of_leaf = is_of_key || name.starts_with("leaf ") || name.starts_with("pinned ");
+            for &(side, other) in &roles[..if is_of_leaf || is_long { 2 } else { 1 }] {
+                let theirs = match side {
+                    Side::Server => java.alone(version, judge, peer),
+                    _ => java.alone(version, peer, judge),
+                };
+                counts[usize::from(theirs.is_ok())] += 1;
+                let expected = different.map_or(theirs.is_ok(), |it| it.1);
+                let mut ours = vec![java.meet(version, side, judge, peer)];
+                if is_of_key {
+                    ours.push(java.meet(version, other, peer, judge));
+                }
+                // A difference that has gone must go from the list, too.
+                let is_stale =
+                    side == Side::Server && different.is_some() && expected == theirs.is_ok();
+                if is_stale || ours.iter().any(|ours| ours.is_ok() != expected) {
+                    faults
+                        .push(format!("{name}, {version}, {side:?}: Java {theirs:?}, we {ours:?}"));
+                }
+            }
+        }
+    }
+    println!("{} set-ups; Java has refused and served {counts:?} handshakes", set_ups.len());
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    assert!(counts[0] > 50 && counts[1] > 100, "{counts:?}");
+}
+
+/// The JDK cannot limit the curves of one connection, so the peer is OpenSSL.
+#[test]
+fn keys_are_exchanged_on_every_curve() {
+    let files = Files::new();
+    for curve in ["X25519", "P-256", "P-384", "P-521"] {
+        // In TLS 1.2 the curve of a certificate must be among those of the exchange.
+        let key = if curve == "X25519" { "ED25519" } else { curve };
+        let own = files.request("/CN=localhost", None, LEAF).key(key).make();
+        let store = files.key_store(&[&own]);
+        for (version, flag) in VERSIONS.into_iter().zip(["-tls1_3", "-tls1_2"]) {
+            for side in [Side::Server, Side::Client] {
+                let context = context(version, side, [&store, &store]).unwrap();
+                let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+                let (tool, option, address) = match side {
+                    Side::Server => ("s_client", "-connect", listener.local_addr().unwrap()),
+                    _ => ("s_server", "-accept", ([127, 0, 0, 1], free_port()).into()),
+                };
+                let mut command = Command::new("openssl");
+                command.args([tool, option, &address.to_string(), flag, "-quiet", "-cert", &store]);
+                command.args(["-groups", curve]).stdin(Stdio::piped());
+                let mut peer =
+                    ChildGuard::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()));
+                peer.stdin.as_mut().unwrap().write_all(b"hello\n").unwrap();
+                listener.set_nonblocking(true).unwrap();
+                let stream = wait_for("openssl", || match side {
+                    Side::Server => listener.accept().ok().map(|(stream, _)| stream),
+                    _ => TcpStream::connect(address).ok(),
+                });
+                assert_eq!(exchange(&context, stream), Ok(()), "{curve} {version} {side:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_running_server_follows_its_certificate_and_its_revocation_list() {
+    let files = Files::new();
+    let root = files.request("/CN=root", None, AUTHORITY).make();
+    let issue = |subject| files.request(subject, Some(&root), "subjectAltName=DNS:localhost");
+    let (app, other, own) =
+        (issue("/CN=app").make(), issue("/CN=other").make(), issue("/CN=zk").make());
+    let ended = issue("/CN=zk").key(&own.key).days(ENDED).make();
+    let (lists, port) = (files.revoke(&root, &other), free_port());
+    let options = Options::usual()
+        .line("secureClientPort", &port.to_string())
+        .line("secureClientPortAddress", "127.0.0.1")
+        .line("ssl.keyStore.location", &ended.certificate)
+        .line("ssl.keyStore.keyLocation", &own.key)
+        .line("ssl.trustStore.location", &root.certificate)
+        .line("ssl.revocationList.location", &lists);
+    let server = Server::start(Subject::Oxkeeper, &options);
+    let health = || four_letter(server.address(), b"hlth").unwrap();
+    let ask = |more: &[String]| {
+        let mut command = Command::new(oxkeeper_program());
+        command.args(["4lw", "-Dzookeeper.client.secure=true"]).args(more);
+        for (name, file) in [
+            ("keyStore.location", &app.certificate),
+            ("keyStore.keyLocation", &app.key),
+            ("trustStore.location", &root.certificate),
+        ] {
+            command.arg(format!("-Dzookeeper.ssl.{name}={file}"));
+        }
+        output_within(command.args(["srvr", &format!("localhost:{port}")]), TIMEOUT).1
+    };
+    assert!(health().contains("expired on 2021-01-01 00:00:00 UTC"), "{}", health());
+    assert!(ask(&[]).contains("expired on 2021-01-01"), "{}", ask(&[]));
+
+    std::fs::rename(&own.certificate, &ended.certificate).unwrap();
+    server.wait_until("the new certificate", || !health().contains("\"certificate\""));
+    assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
+    let against_server = files.revoke(&root, &ended);
+    let text = ask(&[format!("-Dzookeeper.ssl.revocationList.location={against_server}")]);
+    assert!(text.contains("has been revoked"), "{text}");
+
+    std::fs::write(&lists, "not yet").unwrap();
+    server.wait_until("the finding", || health().contains("the file contains no CRL"));
+    assert!(ask(&[]).contains("Mode: standalone"), "{}", ask(&[]));
+    std::fs::rename(files.revoke(&root, &app), &lists).unwrap();
+    server.wait_until("the new list", || !health().contains("\"certificate\""));
+    assert!(!ask(&[]).contains("Mode:"));
+    server.wait_for_log("has been revoked");
+}

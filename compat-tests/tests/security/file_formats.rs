@@ -1,0 +1,329 @@
+//! Our readers of files beside those of the JDK and of ZooKeeper 3.9.6, on generated inputs.
+//!
+//! Whatever Java reads must mean the same here. Files as editors save them, which Java refuses,
+//! must mean what their plain form means to Java. `OXKEEPER_CASES=all` draws twenty times as many
+//! inputs.
+
+mod java;
+mod programs;
+mod stores;
+
+use java::ask;
+use oxkeeper_compat_tests::subject::TemporaryDirectory;
+use oxkeeper_driver::Properties;
+use oxkeeper_java_text::pattern::{Pattern, PatternError};
+use oxkeeper_java_text::system;
+use oxkeeper_kerberos::Profile;
+use oxkeeper_sasl::{JaasFile, Login, PrincipalRules, Unmapped};
+use oxkeeper_testkit::{Rng, rng};
+
+fn rounds(usual: usize) -> usize {
+    if std::env::var("OXKEEPER_CASES").is_ok_and(|cases| cases == "all") {
+        usual * 20
+    } else {
+        usual
+    }
+}
+
+fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
+    choices[random.usize(..choices.len())]
+}
+
+/// Writes a file, and returns its path.
+fn put(directory: &TemporaryDirectory, name: &str, content: impl AsRef<[u8]>) -> String {
+    let path = directory.path.join(name);
+    std::fs::write(&path, content).expect("a file");
+    path.display().to_string()
+}
+
+/// Returns a text with each line end and with blank lines, in each encoding.
+fn as_saved(text: &str) -> Vec<Vec<u8>> {
+    let encodings = |end| {
+        let (plain, marked) =
+            (text.replace('\n', end), format!("\u{feff}{}", text.replace('\n', end)));
+        let utf16 =
+            |text: &str, order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+        let wide = [
+            utf16(&marked, u16::to_le_bytes),
+            utf16(&marked, u16::to_be_bytes),
+            utf16(&plain, u16::to_le_bytes),
+        ];
+        [plain.into_bytes(), marked.into_bytes()].into_iter().chain(wide)
+    };
+    ["\n", "\r\n", "\r", "\n\n"].into_iter().flat_map(encodings).collect()
+}
+
+/// Draws an expression. Groups are not repeated, since engines differ in what such a group keeps of
+/// a round that matches nothing.
+fn expression(random: &mut Rng, depth: u8) -> String {
+    const ATOMS: &str = r"
+        a b A . @ - _ ] } é \. \- \< \Qa.\E \Q]\E \Q\E \x41 \u00e9 \0141 \x{62} \t \cI \d \D \w
+        \W \s \S \h \v \R [ab] [^a] [a-c] []a] [a-] [\w.] [a[B]] [^a[b]] [a-z&&[^b]] [\w&&\D]
+        [~~a] [--a] [[:alpha:]] [\Q^-\E] [^\p{Lower}] \p{Alpha} \p{Upper} \P{Alnum} \p{Punct}
+        \pL \p{Lu} \p{IsLatin} \p{IsAlphabetic} \p{javaLowerCase} \p{sc=Latin}";
+    const ODD: &str = r"
+        ^ $ \A \z \Z \b \B (?i) (?-i) (?iu) (?s) (?m) (?d) (?x) (?U) | (?=a) (?!a) (?<=a)
+        (?<!\.) (?<=a|bb) (a|b)\1 (?<n>.)\k<n> * ) [ \y { [b-a]";
+    let words = |text: &'static str| text.split_whitespace().collect::<Vec<_>>();
+    let mut piece = |_| match random.usize(..10) {
+        0 | 1 => pick(random, &words(ODD)).to_owned(),
+        2 if depth > 0 => {
+            let kind = pick(random, &["", "?:", "?i:", "?>"]);
+            format!("({kind}{})", expression(random, depth - 1))
+        }
+        _ => {
+            let times = ["", "", "", "*", "+", "?", "*?", "+?", "*+", "{2}", "{0,2}", "{1,}+"];
+            [pick(random, &words(ATOMS)), pick(random, &times)].concat()
+        }
+    };
+    let pieces: Vec<String> = (0..3).map(&mut piece).collect();
+    pieces[..random.usize(1..=3)].iter().fold(String::new(), |before, piece| {
+        // An empty quotation leaves its quantifier to what stands before it.
+        let repeats_group = before.ends_with(')') && (piece == "*" || piece.starts_with(r"\Q\E"));
+        [before.as_str(), if repeats_group { "a" } else { "" }, piece].concat()
+    })
+}
+
+#[test]
+fn expressions_match_and_replace_as_in_java() {
+    let (mut random, mut compared, mut changed, mut differences) = (rng(), 0, 0, Vec::new());
+    for _ in 0..rounds(1500) {
+        let source = expression(&mut random, 2);
+        let pattern = Pattern::new(&source);
+        if matches!(pattern, Err(PatternError::Unsupported(_))) {
+            continue;
+        }
+        compared += 1;
+        for _ in 0..4 {
+            let letters =
+                ["a", "a", "b", "A", "B", ".", "@", "1", "-", "é", "É", " ", "\n", "\r\n", "]"];
+            let text: String =
+                (0..random.usize(..5)).map(|_| pick(&mut random, &letters)).collect();
+            let to = pick(&mut random, &["<$0>", "<$0>", "", "$1", r"\$$01", "${n}"]);
+            let ours = pattern.as_ref().ok().and_then(|pattern| {
+                let replaced = |is_repeated| pattern.replace(&text, to, is_repeated).ok();
+                Some(vec![
+                    pattern.matches(&text).ok()?.to_string(),
+                    replaced(false)?,
+                    replaced(true)?,
+                ])
+            });
+            let theirs = ask(&["pattern", &source, &text, to]);
+            changed += usize::from(theirs.as_ref().is_ok_and(|answer| answer[2] != text));
+            if ours.as_ref() != theirs.as_ref().ok() {
+                differences
+                    .push(format!("{source} on {text:?} to {to}: {ours:?}, Java {theirs:?}"));
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    assert!(compared > rounds(1450), "only {compared} expressions are supported");
+    assert!(changed > rounds(500), "only {changed} texts were changed");
+}
+
+#[test]
+fn rules_give_the_names_that_java_gives() {
+    let (mut random, mut mapped) = (rng(), 0);
+    for _ in 0..rounds(300) {
+        let mut rule = || {
+            let parts: [&[&str]; 4] = [
+                &[
+                    "RULE:[1:$1@$0]",
+                    "RULE:[2:$1@$0]",
+                    "RULE:[1:$1]",
+                    "RULE:[2:$2-$1]",
+                    "DEFAULT RULE:[1:$0]",
+                ],
+                &[
+                    "",
+                    r"(.*@\QA.ORG\E$)",
+                    r"(\p{Alpha}+@.*+)",
+                    r"([\w&&[^z]]+.*)",
+                    "(zk|alice)",
+                    "((?i)a)",
+                ],
+                &[
+                    "",
+                    r"s/@\QA.ORG\E$//",
+                    "s/@.*//",
+                    "s/.*/x/g",
+                    "s/(?<u>[^@]+).*/${u}/",
+                    r"s/(?<=\w)\W.*//",
+                    "s/(?i)A/b/g",
+                    "s/@.*///L",
+                ],
+                &["", " ", "\n", "\r\n\t"],
+            ];
+            parts.map(|choices| pick(&mut random, choices)).concat()
+        };
+        let text = rule() + &rule();
+        let mut rules = PrincipalRules::parse(&text, "TEST.LOCAL", Unmapped::Refused).ok();
+        rules.iter_mut().for_each(|rules| (rules.removes_host, rules.removes_realm) = (true, true));
+        for name in ["alice@A.ORG", "Alice@AxORG", "zk/h.a@A.ORG", "pc$@TEST.LOCAL"] {
+            let ours = rules.as_ref().and_then(|rules| rules.id(name).ok());
+            mapped += usize::from(ours.is_some());
+            assert_eq!(
+                ours.map(|id| vec![id]),
+                ask(&["rules", &text, name]).ok(),
+                "{text:?} {name}"
+            );
+        }
+    }
+    assert!(mapped > rounds(100), "{mapped}");
+}
+
+#[test]
+fn jaas_files_have_the_modules_that_java_finds() {
+    let (mut random, directory, mut read) = (rng(), TemporaryDirectory::new(), 0);
+    let property = |name: &str| match name {
+        "known" => Some("yes".to_owned()),
+        "empty" => Some(String::new()),
+        _ => system::property(name),
+    };
+    let ours = |bytes: &[u8]| {
+        let shown = |module: &oxkeeper_sasl::LoginModule| {
+            let options: Vec<_> =
+                module.options.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            format!("{}{{{}}}", module.class, options.join(", "))
+        };
+        Some(
+            JaasFile::read(bytes, &property)
+                .ok()?
+                .section("Server")?
+                .iter()
+                .map(shown)
+                .collect::<Vec<_>>(),
+        )
+    };
+    let values: Vec<_> = r#"
+        true a-1.$* "" "ä€" "a\"\\\101\q" "${user.home}${/}${user.name}" "x${empty}" "${empty}"
+        "${known}${{a}}${" "${unknown}" "${file.separator}${java.io.tmpdir}${os.name}"
+        "${user.dir}" "//" 1 'a' a/b a@b"#
+        .split_whitespace()
+        .collect();
+    for _ in 0..rounds(400) {
+        let mut words = vec![pick(&mut random, &["Server", "\"Server\"", "Other {}; Server"]), "{"];
+        for _ in 0..random.usize(1..3) {
+            words.extend(["a.B$C", pick(&mut random, &["required", "Optional", "\"SUFFICIENT\""])]);
+            for _ in 0..random.usize(..3) {
+                let name = pick(&mut random, &["user_a", "\"user_b@c\"", "user_ä", "keyTab"]);
+                words.extend([name, "=", pick(&mut random, &values)]);
+            }
+            words.push(";");
+        }
+        words.extend(["}", ";"]);
+        if random.usize(..8) == 0 {
+            words.remove(random.usize(..words.len()));
+        }
+        let gaps = [" ", " ", "\n", "\t", " // a\n", " /* a\n**/ ", " / a\n"];
+        let text: String =
+            words.iter().flat_map(|word| [*word, pick(&mut random, &gaps)]).collect();
+        let theirs = ask(&["jaas", &put(&directory, "jaas", &text)]).ok();
+        read += usize::from(theirs.is_some());
+        for saved in as_saved(&text) {
+            assert_eq!(ours(&saved), theirs, "{:?}", String::from_utf8_lossy(&saved));
+        }
+    }
+    assert!(read > rounds(100), "{read}");
+}
+
+/// Sequences of up to three modules. Those that succeed need no KDC, since they do not initiate.
+#[test]
+fn flags_choose_the_module_that_java_chooses() {
+    const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+    let directory = TemporaryDirectory::new();
+    let keytab =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/kerberos/tests/tickets/zookeeper.keytab");
+    let keys = format!("useKeyTab=true keyTab=\"{keytab}\" storeKey=true isInitiator=false");
+    let mut modules = Vec::new();
+    for flag in ["required", "requisite", "sufficient", "optional"] {
+        modules.extend([
+            format!(
+                "org.apache.zookeeper.server.auth.DigestLoginModule {flag} username=u# password=p;"
+            ),
+            format!("{KERBEROS} {flag} {keys} principal=\"zk/h#@R\" renewTicket=true;"),
+            format!("{KERBEROS} {flag} doNotPrompt=true;"),
+            format!("no.Such {flag};"),
+        ]);
+    }
+    let mut random = rng();
+    for _ in 0..rounds(300) {
+        let count = random.usize(1..=3);
+        let drawn = (0..count)
+            .map(|at| modules[random.usize(..modules.len())].replace('#', &at.to_string()));
+        let text = format!("Server {{\n{}\n}};", drawn.collect::<Vec<_>>().join("\n"));
+        let section = JaasFile::parse(&text, &|_| None).expect("a file").logins("Server");
+        let ours = section.ok().and_then(|mut section| {
+            let name = section.open(|login, _| match login {
+                Login::Digest(users) => Ok(users.own().expect("a user").0.to_owned()),
+                Login::Kerberos(login) => login.principal.clone().ok_or("no principal"),
+            });
+            name.ok()
+        });
+        // A section that fails in Java because of a module behind the one that decides works here.
+        match ask(&["login", &put(&directory, "jaas", &text)]) {
+            Ok(theirs) => assert_eq!(ours.as_ref(), theirs.first(), "{text}"),
+            Err(refusal) => {
+                assert!(ours.is_none_or(|name| name.contains('@')), "{text}\n{refusal}")
+            }
+        }
+    }
+}
+
+#[test]
+fn krb5_conf_names_the_realm_and_the_kdcs_that_java_finds() {
+    let (mut random, directory) = (rng(), TemporaryDirectory::new());
+    for _ in 0..rounds(100) {
+        let lines: [&[&str]; 9] = [
+            &["", "# a", "; b", "stray words"],
+            &["[libdefaults]", "[LibDefaults]", "[ libdefaults ]"],
+            &["dns_lookup_kdc = false", "B = {\ndefault_realm = B\n}"],
+            &["default_realm = A", "default_realm=\"A\"", "default_realm = 'A'\ndefault_realm = B"],
+            &["[realms]", "[REALMS]"],
+            &["A = {", "A={", "A =\n{", "A =\n{ kdc = first"],
+            &["kdc = one", "kdc=one:88 two", "kdc = one, two", "kdc = 'one'"],
+            &["", "kdc = three", "admin_server = four"],
+            &["}"],
+        ];
+        let text = lines
+            .map(|line| {
+                [pick(&mut random, &["", "  ", "\t"]), pick(&mut random, line), "\n"].concat()
+            })
+            .concat();
+        let theirs = ask(&["krb5", &put(&directory, "krb5.conf", &text)]).expect(&text);
+        for saved in as_saved(&text) {
+            let profile = Profile::parse(&saved);
+            let given = profile.rewritten().unwrap_or_else(|| text.clone());
+            let hosts = given.lines().filter_map(|line| line.trim().strip_prefix("kdc"));
+            let hosts: Vec<_> = hosts.map(|rest| rest.trim_start_matches([' ', '='])).collect();
+            assert!(hosts.iter().all(|host| !host.contains(' ')), "{given}");
+            assert_eq!(
+                [profile.library_default("default_realm").expect(&text), &hosts.join(" ")],
+                theirs[..],
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn client_files_have_the_values_that_java_finds() {
+    const NAME: &str = "zookeeper.ssl.keyStore.password";
+    let (mut random, directory) = (rng(), TemporaryDirectory::new());
+    for _ in 0..rounds(40) {
+        let parts: [&[&str]; 5] = [
+            &["", "# a\\\n", "! b\n", "other=1\n", "  "],
+            &[NAME],
+            &["=", " = ", ":", " ", "\t=\t"],
+            &["a", r"a\\b", r"\u00e4\u20ac", "a b # c", r"\ a\ ", "\"a\"", "a=b"],
+            &["", "\n", " \n", "\nlast=2\n"],
+        ];
+        let text = parts.map(|choices| pick(&mut random, choices)).concat();
+        let theirs = ask(&["client", &put(&directory, "client", &text), NAME]).expect(&text);
+        for saved in as_saved(&text) {
+            let mut properties = Properties::default();
+            properties.load_file(put(&directory, "client", &saved)).expect(&text);
+            assert_eq!(properties.get(NAME), Some(&*theirs[0]), "{saved:?}");
+        }
+    }
+}

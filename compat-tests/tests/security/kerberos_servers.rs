@@ -1,0 +1,254 @@
+//! Kerberos between our servers and our CLI, set up as at Hadoop sites. The soak repeats these
+//! scenarios with the release binaries on an old glibc and old Kerberos libraries.
+
+mod old_glibc;
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::kdc::Kdc;
+use oxkeeper_compat_tests::subject::{Options, Server, Subject, free_port, oxkeeper_program};
+use oxkeeper_compat_tests::tools::{Outcome, run};
+use oxkeeper_compat_tests::wire::{Writer, frame, reply_header};
+use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok, wait_until};
+
+const SERVICE: &str = "zookeeper/localhost";
+const AUTH_FAILED: i32 = -115;
+
+/// A KDC, and the binary under test with its environment.
+struct Site {
+    kdc: Kdc,
+    program: PathBuf,
+    library_path: Option<String>,
+}
+
+impl Site {
+    fn new() -> Self {
+        Self { kdc: Kdc::start(), program: oxkeeper_program(), library_path: None }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.kdc.file(name).display().to_string()
+    }
+
+    /// Starts a server without waiting. The library's replay cache could not be written, as on a
+    /// full or read-only disk.
+    fn spawn(&self, name: &str, options: Options) -> Server {
+        let module = self.kdc.module(SERVICE, "zookeeper.keytab");
+        let sections = ["Server", "QuorumServer", "QuorumLearner"];
+        let jaas = sections.map(|section| format!("{section} {{ {module} }};\n")).concat();
+        let mut options = options
+            .property("java.security.krb5.conf", &self.path("krb5.conf"))
+            .property("java.security.auth.login.config", &self.path(&format!("{name}.jaas")))
+            .line("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+        fs::write(self.kdc.file(&format!("{name}.jaas")), jaas).unwrap();
+        options.environment.push(("KRB5RCACHEDIR".into(), self.path("missing")));
+        options
+            .environment
+            .extend(self.library_path.clone().map(|it| ("LD_LIBRARY_PATH".into(), it)));
+        let mut server = Server::prepare(Subject::Oxkeeper, &options, &self.kdc.file(name));
+        server.program = Some(self.program.clone());
+        fs::create_dir_all(server.data_directory()).unwrap();
+        fs::write(server.data_directory().join("myid"), name).unwrap();
+        server.spawn();
+        server
+    }
+
+    fn standalone(&self) -> Server {
+        let mut server = self.spawn("0", Options::default());
+        server.wait_until_serving();
+        server
+    }
+
+    fn command(&self, subcommand: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.arg(subcommand).envs(self.library_path.iter().map(|it| ("LD_LIBRARY_PATH", it)));
+        command
+    }
+
+    fn reload(&self, server: &Server) {
+        let mut reload = self.command("reload");
+        reload.args(["--pid", &server.process_id().to_string()]);
+        let outcome = run(reload, &server.directory, "");
+        assert_eq!(outcome.code, Some(0), "{outcome:?}\n{}", server.log_tail());
+    }
+
+    fn cli(&self, port: u16, jaas: &Path) -> Command {
+        let mut cli = self.command("cli");
+        cli.arg(format!("-Djava.security.auth.login.config={}", jaas.display()));
+        cli.args(["-server", &format!("localhost:{port}"), "whoami"]);
+        cli.env("KRB5_CONFIG", self.path("krb5.conf")).env("KRB5CCNAME", self.path("cache"));
+        cli
+    }
+
+    fn whoami(&self, server: &Server, jaas: &Path) -> Outcome {
+        run(self.cli(server.port, jaas), &server.directory, "")
+    }
+
+    fn alice(&self) -> PathBuf {
+        self.kdc.jaas("Client", "alice", "alice.keytab")
+    }
+
+    /// Sets the key version number of all entries in a keytab. The KDC has 2.
+    fn renumber(&self, keytab: &str, version: u32) {
+        let mut bytes = fs::read(self.kdc.file(keytab)).unwrap();
+        let mut end = 2;
+        while let Some(length) = bytes[end..].first_chunk() {
+            end += 4 + u32::from_be_bytes(*length) as usize;
+            bytes[end - 4..end].copy_from_slice(&version.to_be_bytes());
+        }
+        fs::write(self.kdc.file(keytab), bytes).unwrap();
+    }
+
+    /// Returns the CLI's first SASL request, which no server has seen.
+    fn fresh_request(&self) -> Vec<u8> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let mut cli = self.cli(listener.local_addr().unwrap().port(), &self.alice());
+        let _cli = ChildGuard::spawn(cli.stdout(Stdio::null()).stderr(Stdio::null()));
+        let (mut stream, _) = wait_for_ok("the CLI's connection", || listener.accept());
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let receive = |stream: &mut TcpStream| {
+            let mut length = [0; 4];
+            stream.read_exact(&mut length).unwrap();
+            let mut payload = vec![0; u32::from_be_bytes(length) as usize];
+            stream.read_exact(&mut payload).unwrap();
+            frame(&payload)
+        };
+        receive(&mut stream);
+        let session =
+            Writer::new().int(0).int(30_000).long(1).buffer(Some(&[0; 16])).boolean(false);
+        stream.write_all(&frame(&session.bytes)).unwrap();
+        receive(&mut stream)
+    }
+}
+
+fn assert_is_alice(outcome: &Outcome, server: &Server) {
+    let is_alice = outcome.code == Some(0) && outcome.output.contains("sasl: alice");
+    assert!(is_alice, "{outcome:?}\n{}", server.log_tail());
+}
+
+/// Sends a SASL request in a new session, and returns the error code of the reply.
+fn submit(server: &Server, request: &[u8]) -> i32 {
+    let mut connection = Connection::open(server.address()).unwrap();
+    connection.send(&Connect::default().frame());
+    connection.receive(TIMEOUT).unwrap();
+    connection.send(request);
+    reply_header(&connection.receive(TIMEOUT).unwrap()).unwrap().error
+}
+
+fn key_versions(site: &Site) {
+    let server = site.standalone();
+    // The running server reads its keytab for each client.
+    for version in [2, 1, 3, 70_000] {
+        site.renumber("zookeeper.keytab", version);
+        site.renumber("alice.keytab", version);
+        assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+    }
+    // The KDC gets a new key, which the server's keytab lacks.
+    site.kdc.add_principal(SERVICE, "new.keytab");
+    let outcome = site.whoami(&server, &site.alice());
+    assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
+    server.wait_for_log("with the newest key in the keytab: ");
+    server.wait_for_log("the keytab lacks the key that the KDC has used");
+    // It is appended under the number of the old one, with the key of another service.
+    site.kdc.add_principal("other/localhost", "new.keytab");
+    let [old, new] = ["zookeeper.keytab", "new.keytab"].map(|it| fs::read(site.kdc.file(it)));
+    fs::write(site.kdc.file("zookeeper.keytab"), [&old.unwrap(), &new.unwrap()[2..]].concat())
+        .unwrap();
+    for version in [3, 1] {
+        site.renumber("zookeeper.keytab", version);
+        assert_is_alice(&site.whoami(&server, &site.alice()), &server);
+    }
+    let mut for_other = site.cli(server.port, &site.alice());
+    for_other.env("CLIENT_JVMFLAGS", "-Dzookeeper.sasl.client.username=other");
+    let outcome = run(for_other, &server.directory, "");
+    assert!(outcome.output.contains("state:AuthFailed"), "{outcome:?}");
+    server.wait_for_log("other/localhost");
+}
+
+fn quorum(site: &Site) {
+    site.renumber("zookeeper.keytab", 1);
+    let mut options = Options::default()
+        .line("initLimit", "20")
+        .line("syncLimit", "20")
+        .line("quorum.auth.enableSasl", "true")
+        .line("quorum.auth.learnerRequireSasl", "true")
+        .line("quorum.auth.serverRequireSasl", "true")
+        .line("quorum.auth.kerberos.servicePrincipal", SERVICE);
+    for key in ["server.1", "server.2"] {
+        options = options.line(key, &format!("localhost:{}:{}", free_port(), free_port()));
+    }
+    let mut servers = ["1", "2"].map(|id| site.spawn(id, options.clone()));
+    servers.iter_mut().for_each(Server::wait_until_serving);
+    assert_is_alice(&site.whoami(&servers[0], &site.alice()), &servers[0]);
+}
+
+fn replays(site: &Site) {
+    site.renumber("zookeeper.keytab", 1);
+    let (server, request) = (site.standalone(), site.fresh_request());
+    assert_eq!(submit(&server, &request), 0, "{}", server.log_tail());
+    // The ticket's key version number, `[1] INTEGER 2` before `[2]`, is not encrypted.
+    let field = request.windows(6).position(|bytes| bytes == [0xa1, 3, 2, 1, 2, 0xa2]).unwrap();
+    let mut renumbered = request.clone();
+    renumbered[field + 4] = 1;
+    for _ in 0..2 {
+        assert_eq!([submit(&server, &request), submit(&server, &renumbered)], [AUTH_FAILED; 2]);
+        site.reload(&server);
+    }
+    assert_eq!(submit(&server, &request), AUTH_FAILED);
+    server.wait_for_log("Request is a replay");
+    assert_eq!(submit(&server, &site.fresh_request()), 0, "{}", server.log_tail());
+}
+
+fn ticket_cache(site: &Site) {
+    let (server, jaas) = (site.standalone(), site.kdc.file("cache.jaas"));
+    let module = "com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true";
+    fs::write(&jaas, format!("Client {{ {module}; }};")).unwrap();
+    let succeeds = |words: &[&str]| {
+        let mut tool = Command::new(words[0]);
+        tool.env("KRB5_CONFIG", site.path("krb5.conf")).env("KRB5CCNAME", site.path("cache"));
+        tool.args(&words[1..]).status().unwrap().success()
+    };
+    let kinit = |lifetime| {
+        assert!(succeeds(&["kinit", "-l", lifetime, "-kt", &site.path("alice.keytab"), "alice"]));
+    };
+    let assert_is_anonymous = || {
+        let outcome = site.whoami(&server, &jaas);
+        let has_warned = outcome.errors.contains("continuing without SASL");
+        assert!(outcome.code == Some(0) && has_warned, "{outcome:?}");
+        assert!(outcome.output.contains("ip: ") && !outcome.output.contains("sasl"), "{outcome:?}");
+    };
+    assert_is_anonymous();
+    kinit("1h");
+    let outcome = site.whoami(&server, &jaas);
+    assert_is_alice(&outcome, &server);
+    assert_eq!(outcome.errors, "");
+    kinit("1s");
+    wait_until("the ticket's expiry", || !succeeds(&["klist", "-s"]));
+    assert_is_anonymous();
+}
+
+#[test]
+fn keytabs_may_have_another_key_version() {
+    key_versions(&Site::new());
+}
+
+#[test]
+fn servers_form_a_quorum_with_another_key_version() {
+    quorum(&Site::new());
+}
+
+#[test]
+fn replays_are_rejected_before_and_after_a_reload() {
+    replays(&Site::new());
+}
+
+#[test]
+fn the_cli_continues_without_a_valid_ticket() {
+    ticket_cache(&Site::new());
+}

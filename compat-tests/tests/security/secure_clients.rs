@@ -1,0 +1,570 @@
+//! Clients over TLS and SASL, as their users configure them, on Java 3.9.6 and ours.
+
+mod programs;
+
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+
+use oxkeeper_compat_tests::client_security::{
+    JAAS, SecureServer, Tunnel, answer_to, identities, log_in, output, store, token, with_tls,
+    with_users,
+};
+use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::conversation::{Conversation, differences};
+use oxkeeper_compat_tests::http::get;
+use oxkeeper_compat_tests::kdc::{Kdc, REALM};
+use oxkeeper_compat_tests::subject::{
+    Options, Server, Subject, TemporaryDirectory, class_path, four_letter, free_port, workspace,
+};
+use oxkeeper_compat_tests::wire::{Reader, Request, Short, acl, op, request};
+use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
+
+const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
+
+/// The answer to a four-letter word. A Java server takes its time for the first TLS handshake.
+fn word(address: SocketAddr, word: &str) -> String {
+    String::from_utf8_lossy(&answer_to(address, word.as_bytes(), TIMEOUT)).into_owned()
+}
+
+/// Compares what a script sees on both servers.
+fn same_on_both(run: impl Fn(Subject) -> Vec<String>) -> Vec<String> {
+    let [reference, ours] = BOTH.map(run);
+    let found = differences(&reference, &ours);
+    assert!(found.is_empty(), "{}", found.concat());
+    ours
+}
+
+#[test]
+fn a_certificate_is_an_identity_and_acls_know_it() {
+    let transcript = same_on_both(|subject| {
+        let secure = SecureServer::start(subject, |options| {
+            options
+                .property("zookeeper.X509AuthenticationProvider.superUser", "CN=node,O=Acme,C=DE")
+        });
+        let tunnel = Tunnel::with_certificate(secure.tls_port);
+        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
+        let mut client = Conversation::begin(tunnel.address);
+        client.connect("known");
+        client.ask("known", &request::bare(op::WHO_AM_I));
+        client.ask(
+            "known",
+            &request::create_acl("/own", &[acl(31, "x509", "CN=client,O=Acme,C=DE")]),
+        );
+        client.ask("known", &request::create_acl("/auth", &[acl(31, "auth", "")]));
+        client.ask("known", &request::path(op::ACL, "/auth"));
+        for id in ["cn=a", "CN=a, O=b", "EMAILADDRESS=a@b", "a", "CN"] {
+            client.ask("known", &request::create_acl("/other", &[acl(31, "x509", id)]));
+            client.ask("known", &request::delete("/other", -1));
+        }
+        client.ask("known", &request::read(op::DATA, "/own", false));
+        client.finish();
+        // A client of the plain port has no certificate.
+        let mut stranger = Conversation::begin(secure.server.address());
+        stranger.connect("stranger");
+        stranger.ask("stranger", &request::bare(op::WHO_AM_I));
+        stranger.ask("stranger", &request::read(op::DATA, "/own", false));
+        stranger.finish();
+        [client.transcript, stranger.transcript].concat()
+    });
+    assert!(
+        transcript.iter().any(|line| line.contains("CN=client,O=Acme,C=DE")),
+        "{transcript:#?}"
+    );
+}
+
+#[test]
+fn words_are_answered_over_tls_in_each_version() {
+    for subject in BOTH {
+        let secure = SecureServer::start(subject, |options| {
+            options.line("ssl.enabledProtocols", "TLSv1.3,TLSv1.2")
+        });
+        for version in ["-tls1_3", "-tls1_2"] {
+            let tunnel = Tunnel::to(
+                secure.tls_port,
+                &["-cert", &store("client.crt"), "-key", &store("client.key"), version],
+            );
+            assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject} {version}");
+            let conf = word(tunnel.address, "conf");
+            assert!(
+                conf.contains(&format!("secureClientPort={}\n", secure.tls_port)),
+                "{subject}: {conf}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_client_without_the_right_certificate_is_refused() {
+    for subject in BOTH {
+        for (client_auth, nameless_is_served) in [("need", false), ("want", true), ("none", true)] {
+            let secure =
+                SecureServer::start(subject, |options| options.line("ssl.clientAuth", client_auth));
+            let nameless = Tunnel::to(secure.tls_port, &[]);
+            let answer = answer_to(nameless.address, b"ruok", TIMEOUT);
+            assert_eq!(
+                answer == b"imok",
+                nameless_is_served,
+                "{subject} {client_auth}: {answer:?}"
+            );
+            // Its certificate is of no authority that the server knows.
+            let stranger = Tunnel::to(
+                secure.tls_port,
+                &["-cert", &store("first-version.pem"), "-key", &store("client.key")],
+            );
+            let answer = answer_to(stranger.address, b"ruok", TIMEOUT);
+            assert_eq!(
+                answer == b"imok",
+                client_auth == "none",
+                "{subject} {client_auth}: {answer:?}"
+            );
+            assert!(
+                answer_to(
+                    ([127, 0, 0, 1], secure.tls_port).into(),
+                    &Connect::default().frame(),
+                    TIMEOUT
+                )
+                .is_empty()
+            );
+            assert!(
+                four_letter(secure.server.address(), b"srvr")
+                    .expect("an answer")
+                    .contains("Mode: standalone")
+            );
+            if client_auth == "need" {
+                // Tools look for these words.
+                secure.server.wait_for_log("Unsuccessful handshake with session 0x0");
+            }
+        }
+    }
+}
+
+#[test]
+fn one_port_takes_plain_clients_and_tls() {
+    for subject in BOTH {
+        let secure =
+            SecureServer::start(subject, |options| options.line("client.portUnification", "true"));
+        let port = secure.server.port;
+        let tunnel = Tunnel::with_certificate(port);
+        assert_eq!(word(tunnel.address, "ruok"), "imok", "{subject}");
+        for address in [secure.server.address(), tunnel.address] {
+            let mut client = Conversation::begin(address);
+            client.connect("a");
+            let reply = client.ask("a", &request::bare(op::WHO_AM_I)).expect("a reply");
+            let is_known = String::from_utf8_lossy(&reply.frame).contains("CN=client");
+            assert_eq!(is_known, address == tunnel.address, "{subject}");
+            client.finish();
+        }
+    }
+}
+
+#[test]
+fn java_and_python_log_in_with_passwords_over_tls() {
+    let transcript = same_on_both(|subject| {
+        let secure = SecureServer::start(subject, |options| {
+            options
+                .property("zookeeper.superUser", "super")
+                .line("enforce.auth.enabled", "true")
+                .line("enforce.auth.schemes", "sasl,x509")
+        });
+        let mut seen = Vec::new();
+        let mut note = |text: String, parts: &[&str]| {
+            let found: Vec<&str> =
+                parts.iter().copied().filter(|part| text.contains(part)).collect();
+            assert!(!found.is_empty(), "{subject}: {text}\n{}", secure.server.log_tail());
+            seen.push(format!("{found:?}"));
+        };
+        let [bob, wrong, admin] =
+            [("bob", "bobsecret"), ("bob", "guess"), ("super", "adminsecret")];
+        note(secure.zkcli(Some(bob), &["whoami"]), &["sasl: bob", "x509: CN=client,O=Acme,C=DE"]);
+        note(
+            secure.zkcli(Some(bob), &["create", "/bob", "secret", "sasl:bob:cdrwa"]),
+            &["Created /bob"],
+        );
+        note(secure.zkcli(None, &["get", "/bob"]), &["Insufficient permission"]);
+        note(secure.zkcli(Some(admin), &["get", "/bob"]), &["secret"]);
+        note(secure.zkcli(Some(wrong), &["get", "/bob"]), &["SASL authentication failed"]);
+        let tls = [("ca", "ca.pem"), ("cert", "client.crt"), ("key", "client.key")]
+            .map(|(name, file)| format!("{name}={}", store(file)));
+        let login = |password: &str| {
+            [
+                "mechanism=DIGEST-MD5".to_owned(),
+                "username=bob".to_owned(),
+                format!("password={password}"),
+            ]
+        };
+        for (port, node, options) in [
+            (secure.tls_port, "/python-both", [&tls[..], &login("bobsecret")].concat()),
+            (secure.tls_port, "/python-tls", tls.to_vec()),
+            (secure.server.port, "/python-sasl", login("bobsecret").to_vec()),
+            (secure.server.port, "/python-wrong", login("guess").to_vec()),
+        ] {
+            let said = secure.kazoo(port, node, &options);
+            // Two threads of kazoo report a refused login, in any order.
+            let is_refused = ["SessionClosedRequireSaslError", "authentication failed"]
+                .iter()
+                .any(|text| said.contains(text));
+            seen.push(format!(
+                "{node} {}",
+                if is_refused { "authentication failed" } else { &said }
+            ));
+        }
+        seen
+    });
+    let expected = [
+        "/python-both read 100000 0",
+        "/python-tls read 100000 0",
+        "/python-sasl read 100000 0",
+        "/python-wrong authentication failed",
+    ];
+    for expected in expected {
+        assert!(
+            transcript.iter().any(|line| line.starts_with(expected)),
+            "{expected}: {transcript:#?}"
+        );
+    }
+}
+
+/// Identities belong to a connection: a session that moves to another one leaves them behind.
+/// `whoAmI` and the audit log show them by the same ids.
+#[test]
+fn a_session_that_moves_leaves_its_identities_behind() {
+    let seen = same_on_both(|subject| {
+        let logback = workspace().join("compat-tests/java/logback-audit.xml").display().to_string();
+        let mut secure = SecureServer::start(subject, |options| {
+            options.line("audit.enable", "true").property("logback.configurationFile", &logback)
+        });
+        let tunnel = Tunnel::with_certificate(secure.tls_port);
+        let connect = |address, request: &Connect| {
+            let mut connection = Connection::open(address).expect("the port is open");
+            connection.send(&request.frame());
+            let connected = Connected::parse(&connection.receive(TIMEOUT).expect("a response"))
+                .expect("readable");
+            (connection, connected)
+        };
+        let (mut first, opened) = connect(tunnel.address, &Connect::default());
+        let mut seen = vec![identities(&mut first)];
+        log_in(&mut first, "bob", "bobsecret");
+        seen.push(identities(&mut first));
+        first.send(&request::create_acl("/bob", &[acl(31, "sasl", "bob")]).frame(7));
+        first.receive(TIMEOUT).expect("a reply");
+        let (session, password) = (opened.session, Some(opened.password));
+        let (mut second, moved) =
+            connect(secure.server.address(), &Connect { session, password, ..Connect::default() });
+        assert_eq!(moved.session, session, "{subject}");
+        seen.push(identities(&mut second));
+        second.send(&request::read(op::DATA, "/bob", false).frame(8));
+        seen.push(format!("{:?}", second.receive(TIMEOUT).expect("a reply").get(12..16)));
+        drop((first, second));
+        let _ = secure.server.terminate();
+        let log = fs::read_to_string(secure.server.log_path()).expect("a log");
+        let line = log
+            .lines()
+            .find(|line| line.contains("Slf4jAuditLogger") && line.contains("/bob"))
+            .expect("an audit line");
+        seen.push(
+            line.split('\t').find(|field| field.starts_with("user=")).unwrap_or(line).to_owned(),
+        );
+        seen
+    });
+    assert!(
+        seen[0].contains("x509:CN=client,O=Acme,C=DE") && !seen[0].contains("sasl"),
+        "{seen:?}"
+    );
+    assert!(
+        seen[1].contains("x509:CN=client,O=Acme,C=DE") && seen[1].contains("sasl:bob"),
+        "{seen:?}"
+    );
+    assert_eq!(seen[2], "ip:127.0.0.1");
+    assert_eq!(seen[3], format!("{:?}", Some((-102_i32).to_be_bytes())), "others may not read it");
+    assert!(seen[4].contains("bob"), "{seen:?}");
+}
+
+/// What a reply says: its error, and the length of its token. A token may be null, and must not be
+/// left out.
+type Answer = (i32, Result<Option<usize>, Short>);
+
+/// Sends requests on one connection. Returns the replies; `None` where the server has closed.
+fn ask_all(server: &Server, requests: &[Request]) -> Vec<Option<Answer>> {
+    let mut connection = Connection::open(server.address()).expect("the port is open");
+    connection.send(&Connect::default().frame());
+    connection.receive(TIMEOUT).expect("a session");
+    let ask = |(index, request): (usize, &Request)| {
+        connection.send(&request.frame(index as i32 + 1));
+        let frame = connection.receive(TIMEOUT).ok()?;
+        let mut reader = Reader { rest: frame.get(12..).expect("a header") };
+        let error = reader.int().expect("an error");
+        Some((error, reader.buffer().map(|token| token.map(<[u8]>::len))))
+    };
+    requests.iter().enumerate().map(ask).collect()
+}
+
+#[test]
+fn logins_that_fail_end_as_in_java() {
+    let digest = |user: &str| {
+        format!(
+            "username=\"{user}\",realm=\"zk-sasl-md5\",nonce=\"x\",cnonce=\"y\",response=00,\
+             digest-uri=\"zookeeper/zk-sasl-md5\""
+        )
+    };
+    let (empty, bad, read) = (
+        token(Some(b"")),
+        token(Some(digest("bob").as_bytes())),
+        request::read(op::DATA, "/zookeeper", false),
+    );
+    for (lines, name) in [
+        (&[][..], "by default"),
+        (&[("allowSaslFailedClients", "true")], "failed clients are served"),
+        (&[("sessionRequireClientSASLAuth", "true")], "required"),
+        (
+            &[("allowSaslFailedClients", "true"), ("sessionRequireClientSASLAuth", "true")],
+            "required in any case",
+        ),
+    ] {
+        let [reference, ours] = BOTH.map(|subject| {
+            let files = TemporaryDirectory::new();
+            let jaas = files.path.join("server.jaas");
+            fs::write(&jaas, JAAS).expect("a JAAS file");
+            let options = lines
+                .iter()
+                .fold(with_users(subject, Options::usual(), &jaas), |options, (key, value)| {
+                    options.line(key, value)
+                });
+            let server = Server::start(subject, &options);
+            [
+                ask_all(&server, &[empty.clone(), bad.clone(), read.clone()]),
+                ask_all(&server, &[empty.clone(), read.clone(), bad.clone(), empty.clone()]),
+                ask_all(&server, &[read.clone(), read.clone()]),
+            ]
+        });
+        assert_eq!(reference, ours, "{name}");
+        let refusals = ours
+            .iter()
+            .flatten()
+            .flatten()
+            .filter(|(error, token)| *error == -115 && *token == Ok(None))
+            .count();
+        assert!(refusals > 0 || !lines.is_empty(), "a refused login gets a null token: {ours:?}");
+    }
+}
+
+#[test]
+fn kerberos_proves_who_java_clients_are() {
+    let kdc = Kdc::start();
+    let server_jaas = kdc.jaas("Server", "zookeeper/localhost", "zookeeper.keytab");
+    let client_jaas = kdc.jaas("Client", "alice", "alice.keytab");
+    let krb5 = kdc.file("krb5.conf").display().to_string();
+    for (lines, expected) in [
+        (&[][..], format!("sasl: alice@{REALM}")),
+        (&[("kerberos.removeRealmFromPrincipal", "true")], "sasl: alice".to_owned()),
+    ] {
+        for subject in BOTH {
+            let options = with_users(subject, Options::usual(), &server_jaas)
+                .property("java.security.krb5.conf", &krb5);
+            let server = Server::start(
+                subject,
+                &lines.iter().fold(options, |options, (key, value)| options.line(key, value)),
+            );
+            let mut java = std::process::Command::new("java");
+            java.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+            java.arg(format!("-Djava.security.krb5.conf={krb5}"))
+                .arg(format!("-Djava.security.auth.login.config={}", client_jaas.display()));
+            java.arg("-cp")
+                .arg(class_path(Subject::Java39))
+                .args(["org.apache.zookeeper.ZooKeeperMain", "-server"]);
+            let text = output(java.arg(format!("localhost:{}", server.port)).arg("whoami"));
+            assert!(
+                text.lines().any(|line| line.trim() == expected),
+                "{subject}: {text}\n{}",
+                server.log_tail()
+            );
+        }
+    }
+}
+
+/// A client counts from the end of its handshake on, so that silent ones lock out nobody. The
+/// AdminServer lists clients by their ports.
+#[test]
+fn connections_over_tls_are_counted_after_their_handshakes() {
+    const MAX: usize = 3;
+    for subject in BOTH {
+        let admin = free_port();
+        let secure = SecureServer::start(subject, |options| {
+            let options =
+                options.line("maxClientCnxns", &MAX.to_string()).line("admin.enableServer", "true");
+            options
+                .line("admin.serverAddress", "127.0.0.1")
+                .line("admin.serverPort", &admin.to_string())
+        });
+        let connect = |address| {
+            let mut connection = Connection::open(address).ok()?;
+            connection.send(&Connect::default().frame());
+            connection.receive(TIMEOUT).ok().map(|_| connection)
+        };
+        let silent: Vec<_> = (0..2 * MAX)
+            .map(|_| TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open"))
+            .collect();
+        let tunnel = Tunnel::with_certificate(secure.tls_port);
+        let served: Vec<_> = (0..MAX).filter_map(|_| connect(tunnel.address)).collect();
+        assert_eq!(served.len(), MAX, "{subject}: {}", secure.server.log_tail());
+        assert!(connect(tunnel.address).is_none(), "{subject} serves more than {MAX}");
+        let _plain =
+            connect(secure.server.address()).expect("the other port has a limit of its own");
+        let answer = get(admin, "/commands/connections").expect("an answer");
+        let lists: serde_json::Value = serde_json::from_slice(&answer.body).expect("JSON");
+        let sessions = |key: &str| {
+            let list = lists[key].as_array().expect("a list");
+            list.iter().filter(|connection| connection["session_id"].as_i64() != Some(0)).count()
+        };
+        assert_eq!(
+            (sessions("secure_connections"), sessions("connections")),
+            (MAX, 1),
+            "{subject}: {lists}"
+        );
+        drop(silent);
+    }
+}
+
+#[test]
+fn silent_and_slow_clients_hold_nobody_up() {
+    let secure = SecureServer::start(Subject::Oxkeeper, |options| {
+        options.line("maxClientCnxns", "0").line("nio.sessionlessCnxnTimeout", "3000")
+    });
+    let connect = || TcpStream::connect(("127.0.0.1", secure.tls_port)).expect("the port is open");
+    let silent: Vec<TcpStream> = (0..300).map(|_| connect()).collect();
+    // A record that never becomes complete.
+    let slow: Vec<TcpStream> = (0..300)
+        .map(|_| {
+            let mut stream = connect();
+            std::io::Write::write_all(&mut stream, &[0x16, 3, 1, 0x40, 0, 1, 0, 0x3f])
+                .expect("the server reads");
+            stream
+        })
+        .collect();
+    let tunnel = Tunnel::with_certificate(secure.tls_port);
+    assert_eq!(word(tunnel.address, "ruok"), "imok");
+    for mut stream in silent.into_iter().chain(slow) {
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
+        let ended = std::io::Read::read_to_end(&mut stream, &mut Vec::new());
+        assert!(ended.is_ok_and(|_| true), "the server closes it in the end");
+    }
+    // The server counts each a moment after it has closed the connection.
+    wait_for_ok("the count of all handshakes", || {
+        let text = four_letter(secure.server.address(), b"mntr").expect("an answer");
+        let is_counted = text.contains("zk_unsuccessful_handshake\t600\n")
+            && text.contains("zk_outstanding_tls_handshake\t0\n");
+        if is_counted { Ok(()) } else { Err(text) }
+    });
+}
+
+#[test]
+fn certificates_are_read_again_and_bad_ones_are_not_used() {
+    let files = TemporaryDirectory::new();
+    let (current, old, new) =
+        (files.path.join("current"), files.path.join("1"), files.path.join("2"));
+    for (directory, key) in [(&old, "server.pem"), (&new, "keytool17.p12")] {
+        fs::create_dir(directory).expect("a directory");
+        fs::copy(store(key), directory.join("key.store")).expect("a copy");
+    }
+    // As Kubernetes does it: a link to a directory is exchanged.
+    std::os::unix::fs::symlink(&old, &current).expect("a link");
+    let location = current.join("key.store").display().to_string();
+    let tls_port = free_port();
+    let options = with_tls(Options::usual(), tls_port)
+        .line("ssl.keyStore.location", &location)
+        .line("ssl.clientAuth", "none");
+    // The first store has no password and does not mind one.
+    let server =
+        Server::start(Subject::Oxkeeper, &options.line("ssl.keyStore.password", "changeit"));
+    let subject = || {
+        let mut openssl = std::process::Command::new("openssl");
+        let text = output(openssl.args(["s_client", "-connect", &format!("127.0.0.1:{tls_port}")]));
+        text.lines()
+            .find_map(|line| line.strip_prefix("subject="))
+            .unwrap_or_else(|| panic!("no certificate:\n{text}"))
+            .to_owned()
+    };
+    assert!(subject().contains("server"));
+    let next = files.path.join("next");
+    std::os::unix::fs::symlink(&new, &next).expect("a link");
+    fs::rename(&next, &current).expect("an exchange");
+    server.wait_until("the new certificate", || subject().contains("node"));
+    fs::write(new.join("key.store"), "rubbish").expect("a file");
+    server.wait_for_log("The previous certificates stay in use");
+    assert!(subject().contains("node"));
+}
+
+#[test]
+fn a_start_that_fails_names_the_cause_and_no_secret() {
+    let files = TemporaryDirectory::new();
+    let jaas = files.path.join("server.jaas");
+    let location = jaas.display().to_string();
+    let login = ("java.security.auth.login.config", location.as_str());
+    let no_realms = ("java.security.krb5.conf", "/nonexistent/krb5.conf");
+    let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
+                    keyTab=\"/nonexistent/a.keytab\" \
+                    principal=\"zookeeper/localhost@TEST.LOCAL\"; };";
+    let key = store("keytool17.p12");
+    let tls = [("secureClientPort", "0"), ("ssl.clientAuth", "none")];
+    for (lines, properties, text, expected) in [
+        (
+            [tls[0], tls[1], ("ssl.keyStore.location", "/nonexistent/a.jks")],
+            &[][..],
+            "",
+            "no such file",
+        ),
+        (
+            [
+                tls[0],
+                ("ssl.keyStore.location", key.as_str()),
+                ("ssl.keyStore.password", "swordfish"),
+            ],
+            &[],
+            "",
+            "password",
+        ),
+        (
+            [tls[0], tls[1], ("ssl.context.supplier.class", "my.Supplier")],
+            &[],
+            "",
+            "Java classes cannot be loaded",
+        ),
+        ([tls[0], tls[1], ("ssl.crl", "true")], &[], "", "CRLs are not fetched"),
+        (
+            [("sasl.serverconfig", "Other"), ("tickTime", "500"), ("maxCnxns", "0")],
+            &[login],
+            JAAS,
+            "'Other' was found in",
+        ),
+        (
+            [("tickTime", "500"); 3],
+            &[login],
+            "Server { a required x='swordfish'; };",
+            "'Server' was found in",
+        ),
+        (
+            [("tickTime", "500"); 3],
+            &[login],
+            "Server { my.Module required; };",
+            "my.Module is not supported",
+        ),
+        ([("tickTime", "500"); 3], &[login], kerberos, "/nonexistent/a.keytab"),
+        (
+            [("tickTime", "500"); 3],
+            &[login, no_realms],
+            kerberos,
+            "/nonexistent/krb5.conf: there is no such file",
+        ),
+    ] {
+        fs::write(&jaas, text).expect("a JAAS file");
+        let options =
+            lines.iter().fold(Options::usual(), |options, (key, value)| options.line(key, value));
+        let options =
+            properties.iter().fold(options, |options, (key, value)| options.property(key, value));
+        let directory = TemporaryDirectory::new();
+        let mut server = Server::spawn_in(Subject::Oxkeeper, &options, &directory.path);
+        let status = server.wait_for_exit();
+        let log = server.log_tail();
+        assert!(!status.success() && log.contains(expected), "{expected}: {status}\n{log}");
+        assert!(!log.contains("swordfish") && !log.contains("bobsecret"), "{log}");
+    }
+}

@@ -1,0 +1,384 @@
+//! Ensembles of Java's servers and ours whose members protect their links with TLS, DIGEST-MD5 or
+//! Kerberos.
+//!
+//! `OXKEEPER_CASES` and `OXKEEPER_SEED` choose cases as in `mixed.rs`.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use oxkeeper_compat_tests::chronicle::{RecordedLoad, Shape};
+use oxkeeper_compat_tests::connection::{Connect, Connected, Connection};
+use oxkeeper_compat_tests::ensemble::{
+    Ensemble, Mode, POLL, Plan, Synchronisation, ours, run_cases,
+};
+use oxkeeper_compat_tests::mask::session_password;
+use oxkeeper_compat_tests::quorum_security::{LOGIN, Protection, Secrets, digest_login, names_of};
+use oxkeeper_compat_tests::reload::{BROKEN, reload, try_reload};
+use oxkeeper_compat_tests::subject::{Subject, TemporaryDirectory};
+use oxkeeper_compat_tests::wire::{op, request};
+use oxkeeper_compat_tests::writer::{
+    Deposed, assert_consistent, assert_present, depose_with_a_tail,
+};
+use oxkeeper_testkit::TIMEOUT;
+
+const PROTECTIONS: [Protection; 4] =
+    [Protection::Digest, Protection::Tls, Protection::Kerberos, Protection::TlsAndDigest];
+
+/// Three voters, of which the last one leads first, and an observer.
+#[derive(Clone, Debug)]
+struct Mixture {
+    protection: Protection,
+    voters: [Subject; 3],
+    observer: Subject,
+}
+
+fn mixtures() -> Vec<(String, Mixture)> {
+    let (ox, java) = (ours(), Subject::Java39);
+    let voters = [
+        ([java, java, ox], java),
+        ([ox, ox, java], ox),
+        ([ox, java, ox], ox),
+        ([java, ox, java], ox),
+        ([ox, ox, ox], ox),
+    ];
+    let named = PROTECTIONS.into_iter().flat_map(|protection| {
+        voters.into_iter().map(move |(voters, observer)| {
+            let name = format!(
+                "{protection:?}: {} {} led by {}, observer {observer}",
+                voters[0], voters[1], voters[2]
+            );
+            (name, Mixture { protection, voters, observer })
+        })
+    });
+    named.collect()
+}
+
+/// Each kind of synchronisation under each leader, and an observer behind an observer master.
+fn synchronise(name: &str, mixture: &Mixture) {
+    let mut plan =
+        Plan::new(&mixture.voters, &[mixture.observer]).line("snapshotSizeFactor", "1000000");
+    // With `_HOST` in the principal, a Java observer fails on the missing name of its master: a
+    // NullPointerException.
+    let has_master = mixture.observer == ours() || mixture.protection != Protection::Kerberos;
+    if has_master {
+        plan = plan.line("observerMasterPort", "2191");
+    }
+    let (mut ensemble, secrets) =
+        Secrets::prepare(&format!("protected {name}"), plan, mixture.protection);
+    secrets.protect(&mut ensemble, mixture.protection);
+    ensemble.start_led_by(2);
+    let master =
+        ensemble.monitor(3).get("observer_master_id").and_then(|id| id.parse::<usize>().ok());
+    assert_eq!(
+        matches!(master, Some(1 | 2)),
+        has_master,
+        "a follower feeds the observer: {master:?}"
+    );
+    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    load.wait_for(300, "all members serve");
+
+    let mark = ensemble.log_positions();
+    ensemble.kill(0);
+    load.wait_for(100, "a follower is killed");
+    ensemble.start(0);
+    assert_eq!(ensemble.synchronisation(2, 0, &mark), Synchronisation::Diff, "a short absence");
+    let mark = ensemble.log_positions();
+    ensemble.terminate(0);
+    ensemble.remove_data(0);
+    ensemble.start(0);
+    assert_eq!(ensemble.synchronisation(2, 0, &mark), Synchronisation::Snap, "its files are gone");
+    load.wait_for(100, "the follower is back");
+
+    ensemble.kill(2);
+    load.wait_for(100, "the leader is killed");
+    let leader = ensemble.wait_for_leader();
+    ensemble.start(2);
+    assert_eq!(ensemble.wait_for_leader(), leader, "the leader was not disturbed");
+    ensemble.wait_until_serving(3);
+    load.wait_for(200, "all are back");
+    assert_consistent(&ensemble, load);
+}
+
+#[test]
+fn protected_members_lead_and_follow_in_every_mixture() {
+    run_cases("protected mixture", mixtures(), 3, |name, mixture| synchronise(name, &mixture));
+}
+
+/// A former leader has writes that nobody else has.
+fn truncate(name: &str, (protection, leader, learner): (Protection, Subject, Subject)) {
+    let plan = Plan::new(&[leader, leader, learner], &[]).tick_ms(2000);
+    let (mut ensemble, secrets) = Secrets::prepare(&format!("protected {name}"), plan, protection);
+    secrets.protect(&mut ensemble, protection);
+    let Deposed { acknowledged, lost } = depose_with_a_tail(&mut ensemble);
+    let mark = ensemble.log_positions();
+    ensemble.start(2);
+    assert_eq!(ensemble.synchronisation(1, 2, &mark), Synchronisation::Trunc, "{lost:?}");
+    assert_present(&ensemble, &acknowledged);
+    ensemble.assert_same_everywhere();
+}
+
+#[test]
+fn protected_members_truncate_what_no_quorum_has() {
+    let (ox, java) = (ours(), Subject::Java39);
+    let pairs = PROTECTIONS
+        .into_iter()
+        .flat_map(|protection| [(protection, java, ox), (protection, ox, java)]);
+    let cases =
+        pairs.map(|case| (format!("truncation {:?}, {} under {}", case.0, case.2, case.1), case));
+    run_cases("truncation", cases.collect(), 1, truncate);
+}
+
+/// A change of lines that all members make one after the other.
+type Step = Vec<(&'static str, &'static str)>;
+
+/// The documented steps, on and off again.
+fn steps(protection: Protection) -> Vec<Step> {
+    let on: Vec<Step> = match protection {
+        Protection::Tls => vec![
+            vec![("portUnification", "true")],
+            vec![("sslQuorum", "true")],
+            vec![("portUnification", "false")],
+        ],
+        _ => LOGIN.map(|name| vec![(name, "true")]).to_vec(),
+    };
+    let undo = |step: &Step| -> Step {
+        step.iter()
+            .map(|(key, value)| (*key, if *value == "true" { "false" } else { "true" }))
+            .collect()
+    };
+    let off: Vec<Step> = on.iter().rev().map(undo).collect();
+    [on, off].concat()
+}
+
+fn roll(name: &str, (protection, voters): (Protection, [Subject; 3])) {
+    let (mut ensemble, secrets) =
+        Secrets::prepare(&format!("rolled {name}"), Plan::new(&voters, &[]), protection);
+    if protection == Protection::Kerberos {
+        for index in 0..3 {
+            secrets.set(
+                &mut ensemble,
+                index,
+                ("quorum.auth.kerberos.servicePrincipal", "zkquorum/_HOST"),
+            );
+        }
+    }
+    ensemble.start_led_by(2);
+    let load = RecordedLoad::begin(&ensemble.addresses(), &Shape::default());
+    load.wait_for(100, "all members serve");
+    for step in steps(protection) {
+        println!("  {step:?}");
+        for index in ensemble.all_members() {
+            ensemble.terminate(index);
+            step.iter().for_each(|line| secrets.set(&mut ensemble, index, *line));
+            ensemble.start(index);
+            ensemble.wait_for_leader();
+            load.wait_for(50, "a member has new options");
+        }
+    }
+    assert_consistent(&ensemble, load);
+}
+
+#[test]
+fn protection_is_switched_on_and_off_under_load() {
+    let (ox, java) = (ours(), Subject::Java39);
+    let mixtures = [[java, ox, ox], [ox, java, java], [ox; 3]];
+    let protections = [Protection::Tls, Protection::Digest, Protection::Kerberos];
+    let cases =
+        protections.into_iter().flat_map(|protection| mixtures.map(|voters| (protection, voters)));
+    let cases = cases
+        .map(|case| (format!("{:?}: {} {} {}", case.0, case.1[0], case.1[1], case.1[2]), case));
+    run_cases("protection rolled", cases.collect(), 1, roll);
+}
+
+/// With a secret in `oxkeeper.session.secretFile`, a session moves between the members, and its id
+/// is not enough to take it over.
+#[test]
+fn sessions_with_a_secret_move_and_cannot_be_guessed() {
+    let files = TemporaryDirectory::new();
+    let secret = files.path.join("session.secret");
+    std::fs::write(&secret, "f2a1c4d6e8b90713f2a1c4d6e8b90713\n").expect("a secret");
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[])
+        .line("oxkeeper.session.secretFile", &secret.display().to_string());
+    let mut ensemble = Ensemble::new("sessions with a secret", &plan);
+    ensemble.start_all();
+    let connect = |ensemble: &Ensemble, index: usize, session: i64, password: &[u8]| {
+        let mut connection = Connection::open(ensemble.address(index)).expect("the port is open");
+        let request = Connect {
+            session,
+            password: Some(password.to_vec()),
+            timeout_ms: 30_000,
+            ..Connect::default()
+        };
+        connection.send(&request.frame());
+        let connected =
+            Connected::parse(&connection.receive(TIMEOUT).expect("a response")).expect("readable");
+        (connection, connected)
+    };
+    let is_served = |connection: &mut Connection| {
+        connection.send(&request::read(op::EXISTS, "/", false).frame(1));
+        connection.receive(TIMEOUT).is_ok_and(|reply| reply.get(12..16) == Some(&[0; 4]))
+    };
+    let (mut owner, Connected { session, password, .. }) = connect(&ensemble, 0, 0, &[0; 16]);
+    let guess = session_password(session);
+    assert_ne!(password, guess);
+    for index in [0, 1, 2] {
+        let (_, refused) = connect(&ensemble, index, session, &guess);
+        assert_eq!(
+            refused.session,
+            0,
+            "server {} takes the password that Java computes",
+            index + 1
+        );
+        assert!(is_served(&mut owner), "the owner keeps its connection");
+    }
+    for index in [1, 2] {
+        let (connection, moved) = connect(&ensemble, index, session, &password);
+        assert_eq!((moved.session, &moved.password), (session, &password), "server {}", index + 1);
+        owner = connection;
+        assert!(is_served(&mut owner));
+    }
+    // Each start reads the secret anew.
+    ensemble.kill(0);
+    ensemble.start(0);
+    let (mut owner, moved) = connect(&ensemble, 0, session, &password);
+    assert!(moved.session == session && is_served(&mut owner));
+    let (_, refused) = connect(&ensemble, 1, session, &guess);
+    assert_eq!(refused.session, 0);
+}
+
+/// What a member logs of a connection without TLS to a port that takes nothing else.
+const BLOCKED: &str = "Blocked insecure connection attempt";
+
+/// Sends a request of HTTP to the election port, closes a connection without a word, and leaves one
+/// silent.
+#[test]
+fn each_connection_without_tls_is_blocked_and_logged() {
+    for subject in [Subject::Java39, ours()] {
+        let plan = Plan::new(&[subject; 2], &[])
+            .line("ssl.quorum.handshakeDetectionTimeoutMillis", "1000");
+        let (mut ensemble, secrets) =
+            Secrets::prepare("insecure connections", plan, Protection::Tls);
+        secrets.protect(&mut ensemble, Protection::Tls);
+        ensemble.spawn(0);
+        let port = SocketAddr::new(ensemble.address(0).ip(), 3888);
+        let mut silent = POLL.for_ok(format!("the port of {subject}"), || TcpStream::connect(port));
+        let mut answer = Vec::new();
+        silent.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
+        silent.read_to_end(&mut answer).expect("the port closes it");
+        let mut plain = TcpStream::connect(port).expect("the port is open");
+        plain.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the port is open");
+        drop(TcpStream::connect(port).expect("the port is open"));
+        let server = &ensemble.members[0].server;
+        server.wait_until("three refusals", || server.log().matches(BLOCKED).count() >= 3);
+        assert!(answer.is_empty(), "{subject}: {answer:?}");
+    }
+}
+
+/// What is wrong about a member.
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Password,
+    /// It speaks no TLS.
+    Plain,
+    /// Its certificate is of an authority that nobody trusts.
+    Authority,
+    /// Its certificate is for another address.
+    Host,
+    /// Its principal is that of no member.
+    Principal,
+}
+
+fn prepare_for(name: &str, fault: Fault, voters: [Subject; 2]) -> (Ensemble, Secrets) {
+    let protection = match fault {
+        Fault::Password => Protection::Digest,
+        Fault::Principal => Protection::Kerberos,
+        Fault::Plain | Fault::Authority | Fault::Host => Protection::Tls,
+    };
+    let plan = Plan::new(&[voters[0], voters[1], ours()], &[]);
+    let (mut ensemble, secrets) = Secrets::prepare(&format!("refused {name}"), plan, protection);
+    secrets.protect(&mut ensemble, protection);
+    (ensemble, secrets)
+}
+
+/// Gives the third member this fault.
+fn inflict(fault: Fault, ensemble: &mut Ensemble, secrets: &Secrets) {
+    match fault {
+        Fault::Password => {
+            std::fs::write(secrets.path("jaas3.conf"), digest_login("guess")).expect("a JAAS file")
+        }
+        Fault::Principal => {
+            let path = secrets.path("jaas3.conf");
+            secrets.add_principal("zkquorum/stranger");
+            let own = format!("zkquorum/{}@", ensemble.address(2).ip());
+            let text = std::fs::read_to_string(&path).expect("a JAAS file");
+            std::fs::write(&path, text.replace(&own, "zkquorum/stranger@")).expect("a JAAS file");
+        }
+        Fault::Plain => secrets.set(ensemble, 2, ("sslQuorum", "false")),
+        Fault::Authority => {
+            secrets.make_authority("other");
+            secrets.make_key_store(
+                "other",
+                "member3",
+                &names_of(&ensemble.address(2).ip().to_string()),
+            );
+        }
+        Fault::Host => secrets.make_key_store("ca", "member3", "IP:127.0.0.99"),
+    }
+}
+
+/// Two members serve, and a third one is refused.
+fn refuse(name: &str, (fault, voters): (Fault, [Subject; 2])) {
+    let (mut ensemble, secrets) = prepare_for(name, fault, voters);
+    inflict(fault, &mut ensemble, &secrets);
+    ensemble.spawn(0);
+    ensemble.spawn(1);
+    ensemble.wait_until_serving(0);
+    ensemble.wait_until_serving(1);
+    let leader = ensemble.wait_for_leader_among(&[0, 1]);
+    let load = RecordedLoad::begin(&ensemble.addresses()[..2], &Shape::default());
+    load.wait_for(100, "two members serve");
+    let mark = ensemble.log_positions();
+    ensemble.spawn(2);
+    let expected = match fault {
+        Fault::Password | Fault::Principal => "ailed to authenticate",
+        Fault::Plain => BLOCKED,
+        Fault::Authority | Fault::Host => "ertificate",
+    };
+    ensemble.members[1].server.wait_until(format!("{expected:?} in a log"), || {
+        (0..2).any(|index| ensemble.log_since(index, &mark).contains(expected))
+    });
+    load.wait_for(500, "a third member is refused");
+    assert_eq!(ensemble.mode(2), None, "it does not serve");
+    assert_eq!(ensemble.mode(leader), Some(Mode::Leader), "the leader was not disturbed");
+    ensemble.kill(2);
+    assert_consistent(&ensemble, load);
+}
+
+#[test]
+fn a_member_without_the_right_secret_is_refused() {
+    let (ox, java) = (ours(), Subject::Java39);
+    let faults = [Fault::Password, Fault::Plain, Fault::Authority, Fault::Host, Fault::Principal];
+    let cases =
+        faults.into_iter().flat_map(|fault| [[ox, ox], [java, ox]].map(|voters| (fault, voters)));
+    let cases =
+        cases.map(|case| (format!("{:?} at {} and {}", case.0, case.1[0], case.1[1]), case));
+    run_cases("refusal", cases.collect(), 3, refuse);
+}
+
+#[test]
+#[ignore = "six ensembles, with a KDC and Java"]
+fn a_reload_tries_its_credentials_at_the_leader() {
+    for fault in [Fault::Password, Fault::Authority, Fault::Principal] {
+        for leader in [ours(), Subject::Java39] {
+            let name = format!("reload {fault:?} under {leader}");
+            let (mut ensemble, secrets) = prepare_for(&name, fault, [ours(), leader]);
+            ensemble.start_led_by(1);
+            reload(&ensemble.members[2].server);
+            inflict(fault, &mut ensemble, &secrets);
+            let outcome = try_reload(ensemble.members[2].server.process_id());
+            let is_refused = outcome.errors.contains("cannot join the leader");
+            assert!(outcome.code == Some(BROKEN) && is_refused, "{name}: {outcome:?}");
+            assert_eq!(ensemble.mode(2), Some(Mode::Follower));
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! A `dataDir` or `dataLogDir` on a small disk of its own, and the shell commands that change it.
+
+use std::fs;
+use std::os::unix::fs::chown;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use oxkeeper_compat_tests::small_disk::SmallDisk;
+use oxkeeper_testkit::wait_until;
+
+use crate::drills::plan::{Access, Files, Wipe};
+
+/// The servers run as `nobody`, because permissions do not bind root.
+pub const USER: u32 = 65534;
+/// Enough that only the operator fills a disk.
+const DISK_MIB: u32 = 128;
+
+pub struct Volume {
+    pub disk: SmallDisk,
+    pub directory: PathBuf,
+    /// Set while the directory belongs to root.
+    pub restriction: Option<Access>,
+    names_used: u32,
+}
+
+impl Volume {
+    pub fn mount(path: PathBuf) -> Volume {
+        let disk = SmallDisk::with_size(path, DISK_MIB);
+        let directory = disk.path.join("zookeeper");
+        let mut volume = Volume { disk, directory, restriction: None, names_used: 0 };
+        volume.create_directory();
+        volume
+    }
+
+    pub fn version_2(&self) -> PathBuf {
+        self.directory.join("version-2")
+    }
+
+    pub fn free(&self) {
+        if self.disk.is_filled() {
+            self.disk.make_room();
+        }
+    }
+
+    pub fn rename(&mut self) {
+        let target = self.unused_path("moved");
+        fs::rename(&self.directory, &target).expect("mv");
+        self.directory = target;
+    }
+
+    pub fn set_restriction(&mut self, restriction: Option<Access>) {
+        self.restriction = restriction;
+        let owner = if restriction.is_some() { 0 } else { USER };
+        let mode = if restriction == Some(Access::Denied) { "o=" } else { "o=rX" };
+        complete(
+            Command::new("chown").args(["-R", &format!("{owner}:{owner}")]).arg(&self.directory),
+        );
+        complete(Command::new("chmod").args(["-R", mode]).arg(&self.directory));
+    }
+
+    pub fn wipe(&mut self, wipe: Wipe) {
+        match wipe {
+            Wipe::RenameVersion2 if self.version_2().exists() => {
+                fs::rename(self.version_2(), self.unused_path("saved")).expect("mv");
+            }
+            Wipe::RenameVersion2 => {}
+            Wipe::ReplaceDirectories => {
+                complete(Command::new("rm").arg("-rf").arg(&self.directory));
+                self.create_directory();
+            }
+        }
+    }
+
+    /// Returns whether there was anything to delete.
+    pub fn delete(&self, files: Files) -> bool {
+        let paths = self.find(files);
+        complete(Command::new("rm").arg("-rf").args(&paths));
+        !paths.is_empty()
+    }
+
+    pub fn hard_link(&mut self) {
+        let target = self.unused_path("linked");
+        complete(Command::new("cp").arg("-alfT").arg(&self.directory).arg(target));
+    }
+
+    pub fn copy_into(&self, target: &Path) {
+        complete(Command::new("cp").arg("-rT").arg(&self.directory).arg(target));
+    }
+
+    pub fn find(&self, files: Files) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.version_2()).into_iter().flatten().flatten();
+        let paths = entries.map(|entry| entry.path());
+        let with_zxid = |path: PathBuf, prefix| {
+            let digits = path.file_name()?.to_str()?.strip_prefix(prefix)?;
+            Some((u64::from_str_radix(digits, 16).ok()?, path))
+        };
+        let path = match files {
+            Files::All => return paths.collect(),
+            Files::Newest(prefix) => paths.filter_map(|it| with_zxid(it, prefix)).max().unzip().1,
+            Files::Oldest(prefix) => paths.filter_map(|it| with_zxid(it, prefix)).min().unzip().1,
+            Files::Named(name) => Some(self.version_2().join(name)),
+            Files::Version2 => Some(self.version_2()),
+        };
+        path.into_iter().filter(|path| path.exists()).collect()
+    }
+
+    fn create_directory(&mut self) {
+        fs::create_dir_all(&self.directory).expect("mkdir");
+        chown(&self.directory, Some(USER), Some(USER)).expect("chown");
+        self.restriction = None;
+    }
+
+    fn unused_path(&mut self, stem: &str) -> PathBuf {
+        self.names_used += 1;
+        self.disk.path.join(format!("{stem}-{}", self.names_used))
+    }
+}
+
+/// Repeats a recursive command, which fails if the server creates or renames a file meanwhile.
+fn complete(command: &mut Command) {
+    wait_until(format!("{command:?}"), || command.output().expect("coreutils").status.success());
+}

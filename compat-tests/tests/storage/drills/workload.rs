@@ -1,0 +1,126 @@
+//! The clients of a drill: one for each server, which creates numbered znodes.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use oxkeeper_compat_tests::connection::{Connect, Connection};
+use oxkeeper_compat_tests::load::header;
+use oxkeeper_compat_tests::wire::{Reader, Request, op, request};
+
+use crate::drills::oracle::Writes;
+
+const WRITE_INTERVAL: Duration = Duration::from_millis(40);
+/// After this time, the outcome of a request is unknown.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub struct Workload {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    next_write: AtomicU64,
+    /// Each write with the index of the server that acknowledged it.
+    acknowledged: Mutex<Vec<(u64, usize)>>,
+    is_stopping: AtomicBool,
+}
+
+impl Workload {
+    pub fn start(addresses: impl Iterator<Item = SocketAddr>) -> Workload {
+        let shared = Arc::new(Shared::default());
+        let spawn = |(index, address)| {
+            let shared = shared.clone();
+            thread::spawn(move || shared.write_until_stopped(index, address))
+        };
+        let threads = addresses.enumerate().map(spawn).collect();
+        Workload { shared, threads }
+    }
+
+    pub fn next_write(&self) -> u64 {
+        self.shared.next_write.load(SeqCst)
+    }
+
+    pub fn acknowledged(&self) -> Writes {
+        self.shared.acknowledged.lock().unwrap().iter().map(|(write, _)| *write).collect()
+    }
+
+    /// Returns whether a server has acknowledged the write `first` or a later one.
+    pub fn has_progressed(&self, index: usize, first: u64) -> bool {
+        let acknowledged = self.shared.acknowledged.lock().unwrap();
+        acknowledged.iter().rfind(|(_, by)| *by == index).is_some_and(|(write, _)| *write >= first)
+    }
+}
+
+impl Drop for Workload {
+    fn drop(&mut self) {
+        self.shared.is_stopping.store(true, SeqCst);
+        for thread in self.threads.drain(..) {
+            assert!(thread.join().is_ok() || thread::panicking(), "a client panicked");
+        }
+    }
+}
+
+impl Shared {
+    fn write_until_stopped(&self, index: usize, address: SocketAddr) {
+        let mut connected = None;
+        while !self.is_stopping.load(SeqCst) {
+            thread::sleep(WRITE_INTERVAL);
+            let Some(mut client) = connected.take().or_else(|| Client::connect(address)) else {
+                thread::sleep(4 * WRITE_INTERVAL);
+                continue;
+            };
+            // Numbered after connecting, so that a write never reaches a later server process.
+            let write = self.next_write.fetch_add(1, SeqCst);
+            if client.call(&request::create(&format!("/w{write}"), "")).is_some() {
+                self.acknowledged.lock().unwrap().push((write, index));
+                connected = Some(client);
+            }
+        }
+    }
+}
+
+/// A session. Its methods return `None` after an error or a timeout.
+pub struct Client {
+    connection: Connection,
+    xid: i32,
+}
+
+impl Client {
+    pub fn connect(address: SocketAddr) -> Option<Client> {
+        let mut connection = Connection::open(address).ok()?;
+        connection.writer().ok()?.set_write_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
+        connection.send(&Connect::default().frame());
+        connection.receive(RESPONSE_TIMEOUT).ok()?;
+        Some(Client { connection, xid: 0 })
+    }
+
+    /// Returns the writes that the server has after a `sync`.
+    pub fn read(&mut self) -> Option<Writes> {
+        self.call(&request::path(op::SYNC, "/"))?;
+        let body = self.call(&request::read(op::CHILDREN, "/", false))?;
+        let names = Reader::new(&body).strings().ok().flatten().expect("a list of children");
+        let number = |name| str::from_utf8(name).ok()?.strip_prefix('w')?.parse().ok();
+        Some(names.into_iter().flatten().filter_map(number).collect())
+    }
+
+    /// Makes the log grow by 700 kB, but not the snapshots.
+    pub fn write_large(&mut self) -> Option<()> {
+        let parts =
+            [request::create("/large", &"x".repeat(700_000)), request::delete("/large", -1)];
+        self.call(&request::multi(op::MULTI, &parts)).map(drop)
+    }
+
+    fn call(&mut self, request: &Request) -> Option<Vec<u8>> {
+        const HEADER_BYTES: usize = 16;
+        self.xid += 1;
+        self.connection.send(&request.frame(self.xid));
+        let mut response = self.connection.receive(RESPONSE_TIMEOUT).ok()?;
+        let (xid, _, error) = header(&response);
+        assert_eq!(xid, self.xid);
+        (error == 0).then(|| response.split_off(HEADER_BYTES))
+    }
+}

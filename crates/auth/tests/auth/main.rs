@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-auth`.
+
+mod behaviour;
+mod java_vectors;

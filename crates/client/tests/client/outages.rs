@@ -1,0 +1,146 @@
+//! What the user of a client sees while DNS or the servers are unavailable.
+
+use crate::common::{SESSION, Seen, TIMEOUT_MS, World, options};
+use oxkeeper_client::{ConnectString, Input, Operation, State};
+use oxkeeper_proto::{ErrorCode, OpCode};
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+
+const GET: Operation<'_> = Operation::GetData { path: b"/a", watch: None };
+
+fn address(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+fn states(world: &mut World) -> Vec<State> {
+    let state = |seen| if let Seen::Session(state, _) = seen { Some(state) } else { None };
+    world.seen.drain(..).filter_map(state).collect()
+}
+
+fn failed(tag: u64, error: ErrorCode) -> Seen {
+    Seen::Completed(tag, error.0, vec![])
+}
+
+/// Returns a client that is connected to the first of two names and awaits another lookup.
+fn looking_up() -> World {
+    let mut world = World::new(options("one:1,two:2"));
+    world.input(Input::Resolved(vec![vec![address(1)], vec![address(2)]]));
+    world.accept(SESSION, false);
+    world.seen.clear();
+    world.until_timer();
+    assert_eq!(world.next(), Seen::Resolve(2));
+    world
+}
+
+fn move_to(world: &mut World, hosts: &str) {
+    let hosts = ConnectString::hosts_like_c(hosts.as_bytes()).unwrap();
+    world.client.set_servers(world.now_ms, hosts);
+    world.pass(0);
+}
+
+#[test]
+fn a_failed_lookup_keeps_the_addresses_and_the_name() {
+    for answer in [vec![vec![], vec![address(2)]], vec![vec![], vec![]], vec![]] {
+        let mut world = looking_up();
+        world.input(Input::Resolved(answer));
+        world.assert_quiet();
+        assert_eq!(world.client.host_of(address(1)), "one");
+    }
+}
+
+#[test]
+fn a_reused_address_belongs_to_the_name_that_resolves() {
+    let mut world = looking_up();
+    world.input(Input::Resolved(vec![vec![address(2)], vec![]]));
+    assert_eq!(world.client.host_of(address(2)), "one");
+}
+
+#[test]
+fn a_stale_address_is_tried_after_the_others_and_briefly() {
+    let mut world = World::new(options("one:1,two:2,three:3"));
+    world.input(Input::Resolved(vec![vec![address(1)], vec![address(2)], vec![address(3)]]));
+    world.accept(SESSION, false);
+    world.link_down();
+    world.pass(0);
+    world.input(Input::Resolved(vec![vec![address(1)], vec![], vec![address(3)]]));
+    for (port, limit_ms) in [(3, TIMEOUT_MS * 2 / 3), (2, TIMEOUT_MS / 10)] {
+        assert_eq!(world.seen.back(), Some(&Seen::Connect(address(port))));
+        assert_eq!(world.client.next_timer_ms(), Some(world.now_ms + limit_ms));
+        world.link_down();
+        world.pass(0);
+    }
+}
+
+#[test]
+fn a_hanging_lookup_delays_neither_pings_nor_failover() {
+    let mut world = looking_up();
+    for _ in 0..9 {
+        assert_eq!(world.sent_headers(), [(-2, OpCode::PING)]);
+        world.reply(-2, 0, ErrorCode::OK, &[]);
+        world.until_timer();
+    }
+    world.link_down();
+    world.pass(0);
+    world.pass(0);
+    assert_eq!(world.seen.back(), Some(&Seen::Connect(address(2))));
+}
+
+#[test]
+fn a_move_that_fails_or_hangs_is_reported_once_and_in_time() {
+    let fates: [fn(&mut World); 5] = [
+        World::link_down,
+        |_| {},
+        |world| world.input(Input::LinkUp),
+        |world| move_to(world, "127.0.0.1:3"),
+        |world| world.client.set_servers(world.now_ms, Vec::new()),
+    ];
+    for fate in fates {
+        let mut world = World::open("127.0.0.1:1");
+        world.pass(TIMEOUT_MS / 2);
+        move_to(&mut world, "127.0.0.1:2");
+        fate(&mut world);
+        while world.client.next_timer_ms().is_some_and(|due_ms| due_ms <= TIMEOUT_MS * 2 / 3) {
+            world.until_timer();
+        }
+        assert_eq!(states(&mut world), [State::Connecting]);
+        world.pass(TIMEOUT_MS);
+        assert_eq!(states(&mut world), []);
+    }
+}
+
+#[test]
+fn the_client_expires_only_an_existing_session_and_only_on_request() {
+    for (has_session, is_enabled) in [(true, true), (true, false), (false, true)] {
+        let mut world = World::new(options("127.0.0.1:1"));
+        world.client.set_client_side_expiry(is_enabled);
+        if has_session {
+            world.accept(SESSION, false);
+            world.pass(1000);
+            world.event(1, "/heard");
+        }
+        while !world.client.state().is_over() && world.now_ms < 5 * TIMEOUT_MS {
+            world.until_timer();
+        }
+        let expired_ms = states(&mut world).contains(&State::Expired).then_some(world.now_ms);
+        assert_eq!(expired_ms, (has_session && is_enabled).then_some(1000 + TIMEOUT_MS * 4 / 3));
+    }
+}
+
+#[test]
+fn an_overdue_request_times_out_and_is_not_sent_later() {
+    for mut world in [World::open("127.0.0.1:1"), World::new(options("127.0.0.1:1"))] {
+        world.client.set_request_timeout_ms(NonZeroU32::new(500));
+        for tag in [1, 2] {
+            world.pass(100);
+            world.submit(tag, &GET).unwrap();
+        }
+        world.until_timer();
+        assert_eq!(world.now_ms, 600);
+        world.seen.retain(|seen| matches!(seen, Seen::Completed(..)));
+        assert_eq!(world.next(), failed(1, ErrorCode::REQUEST_TIMEOUT));
+        assert_eq!(world.next(), failed(2, ErrorCode::CONNECTION_LOSS));
+        world.pass(100);
+        world.accept(SESSION, false);
+        assert_eq!(world.sent_headers(), []);
+    }
+}

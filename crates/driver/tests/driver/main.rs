@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-driver`.
+
+mod requests;
+mod security;

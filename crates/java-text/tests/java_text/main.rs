@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-java-text`.
+
+mod patterns;
+mod properties;

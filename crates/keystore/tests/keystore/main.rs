@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-keystore`.
+
+mod java_vectors;
+mod stores;

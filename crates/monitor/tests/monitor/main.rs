@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-monitor`.
+
+mod admin;
+mod four_letter;

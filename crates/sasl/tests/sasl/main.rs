@@ -1,0 +1,4 @@
+//! Integration tests of `oxkeeper-sasl`.
+
+mod authentication;
+mod java_vectors;

@@ -1,0 +1,767 @@
+//! Operations on whole directories: truncation, purge, adoption, checks of a start, epochs.
+
+use crate::common;
+
+use crate::common::{directories, history, open, options, payload, shared};
+use oxkeeper_proto::{Begins, Mark, Milestone, Standing, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::names::Compression;
+use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::{
+    Directories, EpochFiles, Logged, OpenError, OpenOptions, StartFindings, Store,
+    begin_as_new_member,
+};
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::path::Path;
+
+const DIRECTORY: &str = "/data/version-2";
+
+fn names(disk: &SimDisk) -> Vec<String> {
+    shared(disk).list(Path::new(DIRECTORY)).unwrap().into_iter().map(|entry| entry.name).collect()
+}
+
+fn at(zxid: i64) -> Milestone {
+    Milestone::unmarked(Zxid(zxid))
+}
+
+/// 30 transactions, a new log after every tenth, snapshots at 0 and wherever asked.
+fn filled(snapshots: &[i64]) -> SimDisk {
+    let disk = SimDisk::new();
+    let mut opened = open(&disk).unwrap();
+    common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).unwrap();
+    let mut log = opened.store.txn_log(options()).unwrap();
+    for zxid in 1..=30 {
+        log.append(&[payload(zxid, b"data")]).unwrap();
+        log.sync().unwrap();
+        if snapshots.contains(&zxid) {
+            common::write_snapshot(&mut opened.store, Zxid(zxid), Compression::None, 40).unwrap();
+        }
+        if zxid % 10 == 0 {
+            log.roll().unwrap();
+        }
+    }
+    disk
+}
+
+#[test]
+fn truncation_keeps_the_zxid_and_nothing_above_it() {
+    for to in 0..=30 {
+        let disk = filled(&[15]);
+        disk.crash();
+        let mut opened = open(&disk).unwrap();
+        opened.store.truncate(at(to)).unwrap();
+        let mut log = opened.store.txn_log(options()).unwrap();
+        // An epoch of another leader goes on here.
+        log.append(&[payload(Zxid::new(1, 1).0, b"new")]).unwrap();
+        log.sync().unwrap();
+        disk.power_cut(to as u64);
+        let opened = open(&disk).unwrap();
+        let base = opened.snapshot.as_ref().unwrap().zxid.0;
+        assert_eq!(base, if to >= 15 { 15 } else { 0 });
+        let mut expected: Vec<i64> = (base + 1..=to).collect();
+        expected.push(Zxid::new(1, 1).0);
+        assert_eq!(
+            history(&opened).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(),
+            expected,
+            "to {to}"
+        );
+    }
+}
+
+#[test]
+fn a_crash_during_truncation_leaves_a_prefix() {
+    for seed in 0..200u64 {
+        let disk = filled(&[15]);
+        disk.crash();
+        let mut opened = open(&disk).unwrap();
+        if seed % 2 == 0 {
+            disk.fail_sync(seed % 7)
+        } else {
+            disk.fail_write(0)
+        }
+        let _ = opened.store.truncate(at(4));
+        disk.power_cut(seed);
+        let last = open(&disk).unwrap().last_zxid.0;
+        assert!((4..=30).contains(&last), "seed {seed}: {last}");
+    }
+}
+
+#[test]
+fn truncation_to_what_is_not_there_changes_nothing() {
+    let disk = filled(&[]);
+    disk.crash();
+    let mut opened = open(&disk).unwrap();
+    let before = names(&disk);
+    assert!(matches!(opened.store.truncate(at(31)), Err(OpenError::Corrupt(_))));
+    assert!(matches!(opened.store.truncate(at(Zxid::new(1, 0).0)), Err(OpenError::Corrupt(_))));
+    let of_another_history = Milestone { mark: Mark::of(&[1; 32]), ..at(4) };
+    assert!(matches!(opened.store.truncate(of_another_history), Err(OpenError::Corrupt(_))));
+    assert_eq!(names(&disk), before);
+    opened
+        .store
+        .truncate(Milestone { mark: Mark::of(&payload(4, b"data")), ..at(4) })
+        .expect("the same transaction");
+}
+
+/// A leader would otherwise send the transactions behind such a hole as if nothing were missing.
+#[test]
+fn a_hole_that_a_snapshot_has_filled_is_not_sent_to_learners() {
+    let after = |zxids: &[i64], snapshots: &[i64]| {
+        let disk = SimDisk::new();
+        let mut opened = open(&disk).unwrap();
+        common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).unwrap();
+        let mut log = opened.store.txn_log(options()).unwrap();
+        for zxid in zxids {
+            // Each epoch in a file of its own, as after a start.
+            if Zxid(*zxid).counter() == 1 {
+                log.roll().unwrap();
+            }
+            log.append(&[payload(*zxid, b"data")]).unwrap();
+        }
+        log.roll().unwrap();
+        for zxid in snapshots {
+            common::write_snapshot(&mut opened.store, Zxid(*zxid), Compression::None, 40).unwrap();
+        }
+        let found = opened.store.read_from(Zxid(2)).unwrap();
+        found.map(|(zxid, replay)| {
+            (zxid.0, common::records(&replay).iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>())
+        })
+    };
+    let next = Zxid::new(1, 1).0;
+    let whole = Some((2, vec![3, next, next + 1]));
+    let log = [1, 2, 3, next, next + 1];
+    assert_eq!(after(&log, &[]), whole);
+    assert_eq!(after(&log, &[3]), whole);
+    assert_eq!(after(&log, &[3, next + 1]), whole);
+    assert_eq!(
+        after(&log, &[Zxid::new(1, 0).0]),
+        whole,
+        "Java names one so when it begins to lead"
+    );
+    assert_eq!(after(&log, &[next + 5]), whole, "the end is for the caller to judge");
+    assert_eq!(after(&log, &[5]), None, "4 and 5 were never in this log");
+}
+
+#[test]
+fn purge_keeps_good_snapshots_and_the_logs_they_need() {
+    let disk = filled(&[5, 12, 18, 25, 28]);
+    // The newest is damaged, and so pushes none out.
+    disk.rot(&Path::new(DIRECTORY).join("snapshot.1c"), 40, |byte| byte ^ 1);
+    disk.crash();
+    let mut opened = open(&disk).unwrap();
+    let removed = opened.store.purge(1).unwrap();
+    let removed: Vec<_> =
+        removed.iter().map(|path| path.file_name().unwrap().to_str().unwrap()).collect();
+    assert_eq!(removed, ["snapshot.0", "snapshot.5", "log.1"]);
+    drop(opened);
+    let opened = open(&disk).unwrap();
+    assert_eq!((opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid), (Zxid(25), Zxid(30)));
+    assert_eq!(
+        common::records(&opened.store.read_log(Zxid(12)).unwrap())
+            .iter()
+            .map(|(zxid, _)| zxid.0)
+            .collect::<Vec<_>>(),
+        (13..=30).collect::<Vec<_>>()
+    );
+    assert!(opened.store.read_log(Zxid(9)).is_err(), "the log before is gone");
+}
+
+#[test]
+fn a_purge_stops_when_the_history_changes_under_it() {
+    let disk = filled(&[5, 12, 18, 25]);
+    let mut store = open(&disk).unwrap().store;
+    let obsolete = store.obsolete(3).unwrap();
+    stage(&store, Zxid(5));
+    store.adopt_staged(Zxid(6)).unwrap();
+    let only_snapshot = Path::new(DIRECTORY).join("snapshot.5");
+    assert!(obsolete.files.contains(&only_snapshot));
+    assert!(store.remove_obsolete(&obsolete, &only_snapshot).is_err());
+    assert!(store.unread(3).unwrap().is_some_and(|unread| unread.path == only_snapshot));
+}
+
+/// The history of a leader: a snapshot, and one record behind it.
+fn stage(store: &Store, leaders: Zxid) {
+    let mut writer = store.staged_snapshot_writer(leaders).unwrap();
+    writer.write_all(&common::body(leaders, 40)).unwrap();
+    writer.finish(oxkeeper_store::snapshot::SnapshotEnd::default()).unwrap();
+    let mut log = store.staged_log(options(), leaders);
+    log.append(&[payload(leaders.next().0, b"x")]).unwrap();
+    log.close().unwrap();
+}
+
+#[test]
+fn a_staged_history_takes_the_place_of_the_old_one_wholly_or_not_at_all() {
+    let leaders = Zxid::new(2, 7);
+    let disk = filled(&[5]);
+    disk.crash();
+    let before = open(&disk).unwrap().last_zxid;
+    let opened = open(&disk).unwrap();
+    stage(&opened.store, leaders);
+    drop(opened);
+    // Not adopted: nothing of it is there after a start.
+    let fork = disk.fork();
+    fork.power_cut(1);
+    assert_eq!(open(&fork).unwrap().last_zxid, before);
+    // A crash at any moment while it is adopted.
+    let (mut old, mut new) = (0, 0);
+    for failing in 0..60 {
+        for seed in 0..3 {
+            let disk = filled(&[5]);
+            disk.crash();
+            let mut opened = open(&disk).unwrap();
+            stage(&opened.store, leaders);
+            disk.fail_sync(failing);
+            let adopted = opened.store.adopt_staged(leaders.next());
+            drop(opened);
+            disk.power_cut(seed);
+            match open(&disk).unwrap().last_zxid {
+                last if last == before => {
+                    assert!(adopted.is_err());
+                    old += 1;
+                }
+                last => {
+                    assert_eq!(last, leaders.next());
+                    new += 1;
+                }
+            }
+        }
+    }
+    assert!(old > 0 && new > 60, "{old} {new}");
+}
+
+#[test]
+fn files_that_are_set_aside_do_not_come_back() {
+    let disk = filled(&[5]);
+    disk.crash();
+    let mut opened = open(&disk).unwrap();
+    let leaders = Zxid::new(2, 7);
+    stage(&opened.store, leaders);
+    opened.store.adopt_staged(leaders.next()).unwrap();
+    disk.power_cut(3);
+    let opened = open(&disk).unwrap();
+    assert_eq!(
+        (opened.snapshot.as_ref().unwrap().zxid, opened.last_zxid),
+        (leaders, leaders.next())
+    );
+    drop(opened);
+    disk.rot(&Path::new(DIRECTORY).join(format!("snapshot.{leaders:x}")), 40, |byte| byte ^ 1);
+    assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
+}
+
+#[test]
+fn an_empty_directory_is_an_empty_database_only_if_that_is_meant() {
+    let start = |disk: &SimDisk, autocreate_database| {
+        let options = OpenOptions { autocreate_database, ..OpenOptions::default() };
+        let opened =
+            Store::open_with(&shared(disk), &directories(), &options, read_opaque_body).unwrap();
+        (opened.last_zxid, opened.needs_snapshot)
+    };
+    let disk = SimDisk::new();
+    assert_eq!(start(&disk, true), (Zxid(0), true));
+    assert_eq!(start(&disk, false), (Zxid(-1), false));
+    disk.put(Path::new("/data/initialize"), b"");
+    assert_eq!(start(&disk, false), (Zxid(0), true));
+    assert_eq!(
+        start(&disk, false),
+        (Zxid(0), true),
+        "the mark counts until its effect is written down"
+    );
+    let options = OpenOptions { autocreate_database: false, ..OpenOptions::default() };
+    let store =
+        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap().store;
+    store.epochs().load_alone(store.found(), store.logged()).unwrap();
+    drop(store);
+    disk.power_cut(7);
+    assert_eq!(start(&disk, false), (Zxid(-1), false), "the mark is used up");
+}
+
+#[test]
+fn logs_without_a_snapshot_need_an_option() {
+    let disk = filled(&[]);
+    disk.crash();
+    shared(&disk).remove(&Path::new(DIRECTORY).join("snapshot.0")).unwrap();
+    assert!(matches!(open(&disk), Err(OpenError::Corrupt(_))));
+    let options = OpenOptions { trust_empty_snapshot: true, ..OpenOptions::default() };
+    let opened =
+        Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).unwrap();
+    assert_eq!(
+        (opened.last_zxid, opened.needs_snapshot, history(&opened).len()),
+        (Zxid(30), true, 30)
+    );
+    // An empty tree is no beginning for a log that lacks its own.
+    drop(opened);
+    shared(&disk).remove(&Path::new(DIRECTORY).join("log.1")).unwrap();
+    assert!(Store::open_with(&shared(&disk), &directories(), &options, read_opaque_body).is_err());
+}
+
+#[test]
+fn directories_are_checked() {
+    let disk = SimDisk::new();
+    let two = Directories { data: "/data".into(), log: "/logs".into() };
+    let options = OpenOptions { autocreate_directories: false, ..OpenOptions::default() };
+    assert!(matches!(
+        Store::open_with(&shared(&disk), &two, &options, read_opaque_body),
+        Err(OpenError::Directory(_))
+    ));
+    let open_two = |disk: &SimDisk| {
+        Store::open_with(&shared(disk), &two, &OpenOptions::default(), read_opaque_body)
+            .map(|opened| opened.last_zxid)
+    };
+    assert_eq!(open_two(&disk).unwrap(), Zxid(0));
+    for misplaced in ["/data/version-2/log.1", "/logs/version-2/snapshot.0"] {
+        let disk = disk.fork();
+        disk.put(Path::new(misplaced), b"");
+        assert!(matches!(open_two(&disk), Err(OpenError::Misplaced(_))), "{misplaced}");
+    }
+}
+
+#[test]
+fn sizes_leave_out_what_is_ours() {
+    let disk = filled(&[]);
+    disk.crash();
+    let opened = open(&disk).unwrap();
+    let all: u64 = shared(&disk)
+        .list(Path::new(DIRECTORY))
+        .unwrap()
+        .iter()
+        .filter(|entry| !entry.name.starts_with("oxkeeper."))
+        .map(|entry| entry.size)
+        .sum();
+    assert_eq!(opened.store.sizes().unwrap(), (all, all));
+}
+
+/// Returns the findings of a start whose history ends here.
+fn ending(last: Zxid) -> StartFindings {
+    StartFindings { last, ..StartFindings::default() }
+}
+
+/// Returns the epochs and the standing.
+fn claims(epochs: &EpochFiles, last: Zxid) -> (i64, i64, Standing) {
+    let loaded = epochs.load(ending(last), &Logged::default(), |_| Mark::UNKNOWN).unwrap();
+    (loaded.accepted, loaded.current, loaded.standing)
+}
+
+#[test]
+fn an_announced_epoch_takes_effect_with_its_first_transaction() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs.set_accepted(2).unwrap();
+    epochs.announce_current(2).unwrap();
+    for seed in 0..20 {
+        let disk = disk.fork();
+        disk.power_cut(seed);
+        let epochs = open(&disk).unwrap().store.epochs();
+        assert_eq!(claims(&epochs, Zxid::new(1, 5)), (2, 1, Standing::Whole));
+        assert_eq!(claims(&epochs, Zxid::new(2, 1)), (2, 2, Standing::Whole));
+        disk.power_cut(seed);
+        let epochs = open(&disk).unwrap().store.epochs();
+        assert_eq!(
+            claims(&epochs, Zxid::new(3, 1)),
+            (3, 3, Standing::New),
+            "a history that was never promised here"
+        );
+    }
+    let disk = SimDisk::new();
+    let fresh = open(&disk).unwrap().store.epochs();
+    assert_eq!(claims(&fresh, Zxid(0)), (0, 0, Standing::New));
+    // A new member that dies in its first synchronisation has not got the epoch that it was being
+    // synchronised for.
+    fresh.set_accepted(3).unwrap();
+    fresh.announce_current(3).unwrap();
+    assert_eq!(claims(&fresh, Zxid(0)), (3, 0, Standing::New));
+    assert_eq!(claims(&fresh, Zxid::new(2, 7)), (3, 2, Standing::New));
+}
+
+#[test]
+fn a_current_epoch_that_no_promise_explains_is_not_believed() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs.set_accepted(3).unwrap();
+    let (last, current) = (Zxid::new(1, 5), Path::new("/data/version-2/currentEpoch"));
+    disk.rot(current, 0, |byte| byte ^ 2);
+    assert_eq!(shared(&disk).read(current).unwrap(), b"3");
+    for seed in 0..20 {
+        let disk = disk.fork();
+        let epochs = open(&disk).unwrap().store.epochs();
+        assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole), "the record knows better");
+        disk.power_cut(seed);
+        assert_eq!(shared(&disk).read(current).unwrap(), b"1", "nor does Java claim it");
+    }
+    // Java has followed a later leader.
+    disk.put(Path::new("/data/version-2/acceptedEpoch"), b"5");
+    disk.put(current, b"5");
+    let epochs = open(&disk).unwrap().store.epochs();
+    assert_eq!(claims(&epochs, last), (5, 5, Standing::Whole));
+}
+
+/// The record may be behind, after a crash or after Java; from the next start on it is not.
+#[test]
+fn later_damage_is_recognised_by_the_record_of_a_start() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    disk.put(Path::new("/data/version-2/acceptedEpoch"), b"3");
+    let last = Zxid::new(1, 5);
+    assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole));
+    disk.power_cut(1);
+    disk.rot(Path::new("/data/version-2/currentEpoch"), 0, |byte| byte ^ 2);
+    let epochs = open(&disk).unwrap().store.epochs();
+    assert_eq!(claims(&epochs, last), (3, 1, Standing::Whole));
+}
+
+#[test]
+fn an_epoch_that_is_just_becoming_the_current_one_is_believed_before_and_after() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs.set_accepted(2).unwrap();
+    let mut found = BTreeSet::new();
+    for operation in 0..40 {
+        let disk = disk.fork();
+        let epochs = open(&disk).unwrap().store.epochs();
+        disk.stop_before(operation);
+        let _ = epochs.set_current(2);
+        disk.crash();
+        disk.power_cut(operation);
+        let (accepted, current, standing) =
+            claims(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
+        assert_eq!((accepted, standing), (2, Standing::Whole), "before operation {operation}");
+        found.insert(current);
+    }
+    assert_eq!(found, BTreeSet::from([1, 2]));
+}
+
+/// Otherwise its vote could count for a leader that lacks what it has acknowledged.
+#[test]
+fn a_member_with_anothers_files_stays_new_through_a_crash() {
+    let disk = filled(&[]);
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs
+        .remember(
+            Some(2),
+            Milestone { zxid: Zxid(30), mark: Mark::UNKNOWN },
+            &Begins::default(),
+            None,
+        )
+        .unwrap();
+    let load = |disk: &SimDisk| {
+        let store = open(disk).unwrap().store;
+        let found = StartFindings { server: Some(1), ..store.found() };
+        store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN)
+    };
+    let mut failures = 0;
+    for operation in 0..30 {
+        let disk = disk.fork();
+        let store = open(&disk).unwrap().store;
+        disk.stop_before(operation);
+        let found = StartFindings { server: Some(1), ..store.found() };
+        failures +=
+            usize::from(store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).is_err());
+        disk.crash();
+        disk.power_cut(operation);
+        assert_eq!(load(&disk).unwrap().standing, Standing::New, "before operation {operation}");
+    }
+    assert!(failures > 3, "{failures}");
+}
+
+/// Directories of members that wrote format 1: the epochs, a checksum, and no last committed
+/// transaction.
+#[test]
+fn what_version_1_wrote_is_whole() {
+    let put = |files: &[(&str, &str)]| {
+        let disk = SimDisk::new();
+        files.iter().for_each(|(name, text)| {
+            disk.put(&Path::new("/data/version-2").join(name), text.as_bytes())
+        });
+        open(&disk).unwrap().store.epochs()
+    };
+    let last = Zxid::new(1, 5);
+    let files =
+        [("acceptedEpoch", "2"), ("currentEpoch", "1"), ("oxkeeper.epochs", "2 1 010a0084\n")];
+    assert_eq!(claims(&put(&files), last), (2, 1, Standing::Whole));
+    // Its power went while the second epoch became the current one.
+    let files =
+        [("acceptedEpoch", "2"), ("currentEpoch", "2"), ("oxkeeper.epochs", "2 1 2 028400d6\n")];
+    assert_eq!(claims(&put(&files), last), (2, 2, Standing::Whole));
+}
+
+#[test]
+fn the_last_committed_transaction_is_known_until_a_restore() {
+    let disk = filled(&[1, 2, 3]);
+    let committed = Milestone { zxid: Zxid(2), mark: open(&disk).unwrap().store.mark_at(Zxid(2)) };
+    assert_ne!(committed.mark, Mark::UNKNOWN);
+    let load = |disk: &SimDisk, server| {
+        let store = open(disk).unwrap().store;
+        store
+            .epochs()
+            .load(StartFindings { server: Some(server), ..store.found() }, store.logged(), |zxid| {
+                store.mark_at(zxid)
+            })
+            .unwrap()
+    };
+    assert_eq!(load(&disk, 1).standing, Standing::New, "a single server's files");
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs.remember(Some(1), committed, &Begins::of_nothing(), None).unwrap();
+    let loaded = load(&disk, 1);
+    assert_eq!(
+        (loaded.standing, loaded.last_committed, loaded.begins),
+        (Standing::Whole, Some(committed), Begins::of_nothing())
+    );
+    // Other files are put there.
+    let other = disk.fork();
+    let epochs = open(&other).unwrap().store.epochs();
+    epochs
+        .remember(Some(1), Milestone { mark: Mark(7), ..committed }, &Begins::default(), None)
+        .unwrap();
+    let loaded = load(&other, 1);
+    assert_eq!(
+        (loaded.standing, loaded.last_committed),
+        (Standing::New, None),
+        "{}",
+        loaded.reason
+    );
+    assert_eq!(load(&disk.fork(), 2).standing, Standing::New, "of another member");
+    // Or they end too early.
+    let shorter = disk.fork();
+    open(&shorter)
+        .unwrap()
+        .store
+        .epochs()
+        .remember(Some(1), Milestone { zxid: Zxid(40), ..committed }, &Begins::default(), None)
+        .unwrap();
+    assert_eq!(load(&shorter, 1).standing, Standing::Gap);
+    let alone = |disk: &SimDisk| {
+        let store = open(disk).unwrap().store;
+        store.epochs().load_alone(store.found(), store.logged())
+    };
+    assert!(alone(&shorter).is_err());
+    // A server that has run alone is new when it joins others, and remembers its last committed
+    // transaction.
+    let single = disk.fork();
+    alone(&single).unwrap();
+    open(&single)
+        .unwrap()
+        .store
+        .epochs()
+        .remember(None, Milestone { mark: Mark::UNKNOWN, ..committed }, &Begins::default(), None)
+        .unwrap();
+    let loaded = load(&single, 1);
+    assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, Some(committed)));
+    shorter.put(Path::new("/data/initialize"), b"");
+    let loaded = load(&shorter, 1);
+    assert_eq!(
+        (loaded.standing, loaded.last_committed, loaded.accepted),
+        (Standing::New, None, 1),
+        "{}",
+        loaded.reason
+    );
+    // `oxkeeper restore --member` says so before it puts files there.
+    begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
+    let loaded = load(&disk, 1);
+    assert_eq!((loaded.standing, loaded.last_committed, loaded.accepted), (Standing::New, None, 1));
+}
+
+#[test]
+fn a_restore_point_is_recorded_until_a_leader_replaces_the_history() {
+    let (disk, point) = (SimDisk::new(), Zxid::new(1001, 0));
+    let mut store = open(&disk).unwrap().store;
+    store.epochs().set_accepted(1).unwrap();
+    // ZooKeeper was the last to run here.
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        disk.put(&Path::new(DIRECTORY).join(name), b"2000");
+    }
+    begin_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
+    common::write_snapshot(&mut store, point, Compression::None, 40).unwrap();
+    drop(store);
+    let start = |disk: &SimDisk, is_counted| {
+        let store = open(disk).unwrap().store;
+        let found = StartFindings { is_counted, ..store.found() };
+        let loaded = store.epochs().load(found, store.logged(), |_| Mark::UNKNOWN).unwrap();
+        loaded.begins.restore_point()
+    };
+    assert_eq!([false, true, false].map(|it| start(&disk, it)), [Some(point), None, Some(point)]);
+
+    for is_replaced in [false, true] {
+        let disk = disk.fork();
+        let mut store = open(&disk).unwrap().store;
+        store.epochs().set_accepted(2001).unwrap();
+        if is_replaced {
+            let name = format!("snapshot.{point:x}");
+            let bytes = shared(&disk).read(&Path::new(DIRECTORY).join(&name)).unwrap();
+            disk.put(&Path::new(DIRECTORY).join(format!("oxkeeper.tmp.staged.{name}")), &bytes);
+            store.adopt_staged(point).unwrap();
+        }
+        store.epochs().set_current(2001).unwrap();
+        drop(store);
+        assert_eq!(start(&disk, false).is_none(), is_replaced);
+    }
+}
+
+/// An operator has put an older copy there, and Java's server has gone on from it. What the record
+/// holds as committed is of another life.
+#[test]
+fn a_last_committed_transaction_that_java_has_dropped_is_forgotten() {
+    let disk = filled(&[]);
+    let mut log = open(&disk).unwrap().store.txn_log(options()).unwrap();
+    log.append(&[payload(Zxid::new(1, 1).0, b"new")]).unwrap();
+    log.sync().unwrap();
+    drop(log);
+    let epochs = open(&disk).unwrap().store.epochs();
+    epochs.set_accepted(1).unwrap();
+    epochs.set_current(1).unwrap();
+    epochs
+        .remember(Some(1), Milestone { zxid: Zxid(31), mark: Mark(7) }, &Begins::default(), None)
+        .unwrap();
+    let claims = |disk: &SimDisk| {
+        let store = open(disk).unwrap().store;
+        let found = StartFindings { server: Some(1), ..store.found() };
+        let loaded =
+            store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid)).unwrap();
+        (loaded.standing, loaded.last_committed.map(|committed| committed.zxid))
+    };
+    assert_eq!(claims(&disk.fork()), (Standing::Gap, Some(Zxid(31))), "only ours was here");
+    disk.put(&Path::new(DIRECTORY).join("acceptedEpoch"), b"2");
+    disk.put(&Path::new(DIRECTORY).join("currentEpoch"), b"2");
+    assert_eq!(claims(&disk), (Standing::Whole, None));
+}
+
+/// A Java member was killed while it took in the snapshot of its leader, which is beyond its own
+/// log.
+#[test]
+fn a_snapshot_that_was_never_finished_costs_the_vote_and_not_the_start() {
+    let disk = filled(&[20]);
+    disk.crash();
+    let whole = shared(&disk).read(&Path::new(DIRECTORY).join("snapshot.14")).unwrap();
+    let put = |name: &str| {
+        let disk = disk.fork();
+        disk.put(&Path::new(DIRECTORY).join(name), &whole[..whole.len() / 2]);
+        open(&disk).unwrap()
+    };
+    let opened = put("snapshot.100000005");
+    assert_eq!(
+        (opened.last_zxid, opened.store.found().unfinished),
+        (Zxid(30), Some(Zxid::new(1, 5)))
+    );
+    assert!(
+        opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_err(),
+        "nobody else has the rest"
+    );
+    // One of the server's own is proven by the log.
+    let opened = put("snapshot.19");
+    assert_eq!((opened.last_zxid, opened.store.found().unfinished), (Zxid(30), None));
+    assert!(opened.store.epochs().load_alone(opened.store.found(), opened.store.logged()).is_ok());
+}
+
+#[test]
+fn the_file_initialize_counts_once() {
+    for seed in 0..20 {
+        let disk = SimDisk::new();
+        disk.put(Path::new("/data/initialize"), b"");
+        assert!(open(&disk).unwrap().store.found().is_initialized);
+        disk.power_cut(seed);
+        let store = open(&disk).unwrap().store;
+        assert!(store.found().is_initialized, "seed {seed}: nothing has come of it yet");
+        store.epochs().load_alone(store.found(), store.logged()).unwrap();
+        drop(store);
+        disk.power_cut(seed);
+        assert!(!open(&disk).unwrap().store.found().is_initialized, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_standalone_server_starts_on_a_full_disk() {
+    let disk = filled(&[20]);
+    let alone = |disk: &SimDisk| {
+        let store = open(disk).unwrap().store;
+        store.epochs().load_alone(store.found(), store.logged())
+    };
+    let full = disk.fork();
+    full.set_capacity(Some(0));
+    assert!(alone(&full).is_err(), "nothing says yet that the server runs alone");
+    alone(&disk).unwrap();
+    let epochs = open(&disk).unwrap().store.epochs();
+    // A lost log that a snapshot covers would be forgotten.
+    let committed = Milestone { zxid: Zxid(10), mark: Mark(1) };
+    epochs.remember(None, committed, &Begins::default(), Some(Zxid(5))).unwrap();
+    disk.set_capacity(Some(0));
+    let record = Path::new(DIRECTORY).join("oxkeeper.epochs");
+    let before = shared(&disk).read(&record).unwrap();
+    alone(&disk).unwrap();
+    assert_eq!(shared(&disk).read(&record).unwrap(), before);
+    disk.set_capacity(None);
+    alone(&disk).unwrap();
+    assert_ne!(shared(&disk).read(&record).unwrap(), before);
+}
+
+/// Logs are removed while a member runs, and then a snapshot of an earlier moment is finished.
+#[test]
+fn a_log_that_was_removed_is_missed_until_a_snapshot_covers_it() {
+    let standing = |disk: &SimDisk| {
+        let store = open(disk).unwrap().store;
+        store
+            .epochs()
+            .load(StartFindings { server: Some(1), ..store.found() }, store.logged(), |zxid| {
+                store.mark_at(zxid)
+            })
+            .unwrap()
+            .standing
+    };
+    let disk = filled(&[]);
+    let mut store = open(&disk).unwrap().store;
+    store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
+    assert_eq!(store.lost_log().unwrap(), None);
+    for name in
+        names(&disk).iter().filter(|name| name.starts_with("log.") || name.starts_with("snapshot."))
+    {
+        shared(&disk).remove(&Path::new(DIRECTORY).join(name)).unwrap();
+    }
+    common::write_snapshot(&mut store, Zxid(15), Compression::None, 40).unwrap();
+    // The next epoch hides the hole: its first transaction could follow any earlier one.
+    let next = Zxid::new(1, 1);
+    let mut log = store.txn_log(options()).unwrap();
+    log.append(&[payload(next.0, b"new")]).unwrap();
+    log.sync().unwrap();
+    let lost = store.lost_log().unwrap();
+    assert_eq!(lost, Some(Zxid(11)));
+    let committed = Milestone { zxid: next, mark: store.mark_at(next) };
+    store.epochs().remember(Some(1), committed, &Begins::of_nothing(), lost).unwrap();
+    let complete = disk.fork();
+    drop((store, log));
+    disk.crash();
+    assert_eq!(standing(&disk), Standing::Gap);
+    // A later snapshot needs no log.
+    complete.crash();
+    common::write_snapshot(&mut open(&complete).unwrap().store, next, Compression::None, 40)
+        .unwrap();
+    assert_eq!(standing(&complete), Standing::Whole);
+}
+
+#[test]
+fn a_log_that_begins_during_a_search_is_not_missed() {
+    let disk = filled(&[]);
+    let store = open(&disk).unwrap().store;
+    let mut log = store.txn_log(options()).unwrap();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(move || {
+            for zxid in 31..=2000 {
+                log.append(&[payload(zxid, b"data")]).unwrap();
+                log.roll().unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            assert_eq!(store.lost_log().unwrap(), None);
+            store.read_log(Zxid(25)).unwrap();
+        }
+    });
+}

@@ -1,0 +1,414 @@
+//! Somebody changes the files of an open store, on the real disk.
+
+use crate::common;
+
+use crate::common::{options, payload, write_snapshot};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::DirectoryWarning;
+use oxkeeper_store::names::Compression;
+use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::snapshot::SnapshotEnd;
+use oxkeeper_store::store::integrity::{
+    RepairedServer, TreeState, repair, verify, verify_unopened,
+};
+use oxkeeper_store::txn_log::directory::LogDirectory;
+use oxkeeper_store::{Directories, OpenOptions, RealDisk, Store, TxnLog};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
+use tempfile::TempDir;
+
+const SNAPSHOT: &str = "snapshot.2";
+/// Ends an epoch, so that no zxid shows its absence.
+const CLOSED: &str = "log.3";
+const OPEN: &str = "log.100000001";
+const LAST: Zxid = Zxid(0x1_0000_0002);
+
+struct Running {
+    store: Mutex<Store>,
+    log: TxnLog,
+    top: TempDir,
+}
+
+fn directories(top: &TempDir) -> Directories {
+    Directories { data: top.path().join("data"), log: top.path().join("log") }
+}
+
+fn open(top: &TempDir) -> Store {
+    let (disk, options) = (RealDisk::shared(), OpenOptions::default());
+    Store::open_with(&disk, &directories(top), &options, read_opaque_body).unwrap().store
+}
+
+impl Running {
+    fn start() -> Self {
+        let top = tempfile::tempdir().unwrap();
+        let mut store = open(&top);
+        store.epochs().set_accepted(1).and_then(|()| store.epochs().set_current(1)).unwrap();
+        fs::write(top.path().join("data/myid"), "1\n").unwrap();
+        fs::write(top.path().join("data/version-2/oxkeeper.members"), "server.1\n").unwrap();
+        store.data_directories().remember_state_files(true);
+        write_snapshot(&mut store, Zxid(0), Compression::None, 200).unwrap();
+        let mut log = store.txn_log(options()).unwrap();
+        for first in [1, 3, LAST.0 - 1] {
+            log.roll().unwrap();
+            log.append(&[first, first + 1].map(|zxid| payload(zxid, &[7; 50]))).unwrap();
+        }
+        log.sync().unwrap();
+        write_snapshot(&mut store, Zxid(2), Compression::None, 200).unwrap();
+        Self { store: Mutex::new(store), log, top }
+    }
+
+    fn store(&self) -> MutexGuard<'_, Store> {
+        self.store.lock().unwrap()
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        let both = directories(&self.top);
+        if name.contains("log.") { both.logs() } else { both.snapshots() }.join(name)
+    }
+
+    /// Returns the outcome, and whether writes are held afterwards.
+    fn try_repair(&mut self, state: TreeState) -> (io::Result<()>, bool) {
+        let mut server = Server { store: &self.store, log: &mut self.log, state, is_held: false };
+        (repair(&self.store, &mut server), server.is_held)
+    }
+
+    fn repair(&mut self) {
+        let (outcome, is_held) = self.try_repair(TreeState::Serving(LAST));
+        outcome.unwrap();
+        assert!(!is_held);
+        assert_eq!(verify(&self.store).unwrap(), []);
+    }
+
+    fn obstacle(&mut self) -> String {
+        self.try_repair(TreeState::Serving(LAST)).0.unwrap_err().to_string()
+    }
+
+    fn shell(&self, script: &str) {
+        let mut command = std::process::Command::new("sh");
+        assert!(command.args(["-ec", script]).current_dir(&self.top).status().unwrap().success());
+    }
+
+    fn crash_and_start(self) -> (Store, TempDir) {
+        drop((self.store, self.log));
+        let store = open(&self.top);
+        store.epochs().load_alone(store.found(), store.logged()).unwrap();
+        (store, self.top)
+    }
+}
+
+struct Server<'a> {
+    store: &'a Mutex<Store>,
+    log: &'a mut TxnLog,
+    state: TreeState,
+    is_held: bool,
+}
+
+impl RepairedServer for Server<'_> {
+    fn hold_writes(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    fn roll_log(&mut self) -> io::Result<()> {
+        self.log.roll().map(drop).map_err(io::Error::other)
+    }
+
+    fn record_committed(&mut self) {}
+
+    fn settle(&mut self) -> io::Result<TreeState> {
+        Ok(self.state)
+    }
+
+    fn take_snapshot(&mut self, _: TreeState) -> io::Result<()> {
+        write_snapshot(&mut self.store.lock().unwrap(), LAST, Compression::None, 200)
+    }
+}
+
+fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
+    File::options().write(true).open(path).unwrap().write_all_at(bytes, offset).unwrap();
+}
+
+fn replace_by_copy(path: &Path) {
+    let copy = path.with_file_name("copy");
+    fs::copy(path, &copy).and_then(|_| fs::rename(&copy, path)).unwrap();
+}
+
+#[test]
+fn each_damage_is_found_and_repaired() {
+    type Change = fn(&Path);
+    let changes: [(&str, Change, bool); 5] = [
+        ("removed", |path| fs::remove_file(path).unwrap(), true),
+        ("emptied", |path| fs::write(path, "").unwrap(), true),
+        ("without directory", |path| fs::remove_dir_all(path.parent().unwrap()).unwrap(), true),
+        ("without its end", |path| overwrite(path, 150, &[0; 200]), true),
+        ("one wrong byte", |path| overwrite(path, 180, &[0xee]), false),
+    ];
+    for (how, change, is_obvious) in changes {
+        for name in [SNAPSHOT, CLOSED, OPEN, "acceptedEpoch"] {
+            let mut server = Running::start();
+            change(&server.path(name));
+            let is_found = !server.store().check().unwrap().is_empty();
+            assert!(is_found || !is_obvious, "{name} {how}");
+            let found = verify(&server.store).unwrap();
+            assert!(found.iter().any(|it| it.path == server.path(name)), "{name} {how}: {found:?}");
+            let evidence = fs::read(server.path(name)).ok();
+
+            server.repair();
+            let mut files = fs::read_dir(server.path(name).parent().unwrap()).unwrap();
+            let is_kept = files.any(|file| fs::read(file.unwrap().path()).ok() == evidence);
+            assert!(is_kept || evidence.is_none(), "{name} {how}");
+            assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"1");
+            assert_eq!(server.crash_and_start().0.found().last, LAST, "{name} {how}");
+        }
+    }
+}
+
+#[test]
+fn a_corrupt_snapshot_is_not_overwritten_by_one_of_the_same_zxid() {
+    let mut server = Running::start();
+    write_snapshot(&mut server.store(), LAST, Compression::None, 200).unwrap();
+    fs::write(server.path("snapshot.100000002"), "evidence").unwrap();
+    server.repair();
+    let aside = server.path("oxkeeper.aside.snapshot.100000002.corrupt-1");
+    assert_eq!(fs::read(aside).unwrap(), b"evidence");
+}
+
+#[test]
+fn a_purge_and_a_copy_of_a_closed_file_are_no_damage() {
+    let server = Running::start();
+    ["snapshot.0", "log.1"].iter().for_each(|old| fs::remove_file(server.path(old)).unwrap());
+    [SNAPSHOT, CLOSED].iter().for_each(|name| replace_by_copy(&server.path(name)));
+    assert_eq!(verify(&server.store).unwrap(), []);
+    assert!(server.store().has_intact_open_log());
+    replace_by_copy(&server.path(OPEN));
+    assert!(!server.store().has_intact_open_log());
+}
+
+#[test]
+fn no_diff_crosses_a_gap_that_a_new_epoch_hides() {
+    let mut server = Running::start();
+    let serves = |store: &Store, peer| store.read_from(peer).is_ok_and(|diff| diff.is_some());
+    assert!(serves(&server.store(), Zxid(2)));
+    fs::remove_file(server.path(CLOSED)).unwrap();
+    assert!(!serves(&server.store(), Zxid(2)));
+    server.repair();
+    assert!(!serves(&server.store(), Zxid(2)));
+    let (store, _top) = server.crash_and_start();
+    assert!(!serves(&store, Zxid(2)) && serves(&store, LAST));
+}
+
+#[test]
+fn nothing_is_repaired_beside_foreign_files() {
+    let mut server = Running::start();
+    for later in ["snapshot.200000000", "log.200000001"] {
+        fs::write(server.path(later), "foreign").unwrap();
+        assert!(verify(&server.store).is_err() && server.obstacle().contains(later));
+        fs::remove_file(server.path(later)).unwrap();
+    }
+
+    // A restored backup has only names that this server has used. File times are coarse.
+    let (restored, now) = (server.path("snapshot.0"), std::time::SystemTime::now());
+    let created = || restored.metadata().unwrap().created().ok();
+    while created().is_some_and(|created| created <= now) {
+        replace_by_copy(&restored);
+    }
+    // No start reads an obsolete snapshot.
+    server.repair();
+    fs::remove_file(server.path(SNAPSHOT)).unwrap();
+    assert!(created().is_none() || server.obstacle().contains("snapshot.0"));
+}
+
+#[test]
+fn another_process_skips_an_incomplete_snapshot_and_finds_an_emptied_log() {
+    let server = Running::start();
+    let verify = || verify_unopened(&RealDisk::shared(), &directories(&server.top));
+    for name in ["snapshot.3", "snapshot.2.md5"] {
+        fs::write(server.path(name), "ZKSN").unwrap();
+    }
+    verify().unwrap();
+    fs::write(server.path(OPEN), "").unwrap();
+    verify().unwrap_err();
+}
+
+#[test]
+fn appends_and_rolls_during_a_check_are_no_damage() {
+    let Running { store, mut log, top: _top } = Running::start();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(move || {
+            for zxid in LAST.0 + 1..LAST.0 + 200 {
+                log.append(&[payload(zxid, &[7; 5000])]).unwrap();
+                if zxid % 20 == 0 { log.roll() } else { log.sync() }.unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            assert_eq!(verify(&store).unwrap(), []);
+        }
+    });
+}
+
+#[test]
+fn removed_files_are_copied_back() {
+    let mut server = Running::start();
+    server.log.roll().unwrap();
+    let paths = [SNAPSHOT, CLOSED, OPEN].map(|name| server.path(name));
+    let read = || paths.each_ref().map(|path| fs::read(path).unwrap());
+    let before = read();
+    for removed in [&paths[..], &paths[1..], &paths[..1]] {
+        removed.iter().for_each(|path| fs::remove_file(path).unwrap());
+        server.try_repair(TreeState::Uncommitted).0.unwrap();
+        assert!(read() == before && verify(&server.store).unwrap().is_empty());
+    }
+    assert_eq!(server.crash_and_start().0.found().last, LAST);
+}
+
+#[test]
+fn a_replaced_lock_file_is_locked_again() {
+    let mut server = Running::start();
+    let lock = server.path("oxkeeper.lock");
+    replace_by_copy(&lock);
+    server.repair();
+    assert!(RealDisk::shared().lock(&lock).unwrap().is_none());
+}
+
+#[test]
+fn a_backup_that_is_copied_over_the_open_log_is_not_repaired() {
+    let mut server = Running::start();
+    let backup = fs::read(server.path(OPEN)).unwrap();
+    server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+    server.log.sync().unwrap();
+    fs::write(server.path(OPEN), backup).unwrap();
+    let obstacle = server.obstacle();
+    assert!(obstacle.contains("did not write") && obstacle.contains(OPEN), "{obstacle}");
+
+    // A member goes on with its record, unless that was removed for the restore.
+    assert!(!server.store().is_displaced(true));
+    fs::remove_file(server.path("oxkeeper.epochs")).unwrap();
+    assert!(server.store().is_displaced(true));
+}
+
+#[test]
+fn an_old_log_that_is_put_back_blocks_no_repair() {
+    let mut server = Running::start();
+    let (path, archived) = (server.path(OPEN), fs::read(server.path(OPEN)).unwrap());
+    fs::remove_file(&path).unwrap();
+    server.repair();
+    fs::write(&path, archived).unwrap();
+    server.repair();
+}
+
+#[test]
+fn a_complete_copy_of_the_open_log_blocks_no_repair() {
+    let mut server = Running::start();
+    replace_by_copy(&server.path(OPEN));
+    server.repair();
+    server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+    server.log.sync().unwrap();
+    assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+}
+
+#[test]
+fn each_state_file_is_written_again_without_a_snapshot() {
+    let mut server = Running::start();
+    let own = ["oxkeeper.members", "oxkeeper.epochs", "oxkeeper.logdir"];
+    for name in own.into_iter().chain(["acceptedEpoch", "currentEpoch", "../myid"]) {
+        let before = fs::read(server.path(name)).unwrap();
+        for command in ["rm", ": >"] {
+            server.shell(&format!("{command} data/version-2/{name}"));
+            assert_eq!(server.store().check().unwrap().len(), 1, "{command} {name}");
+            server.repair();
+            assert_eq!(fs::read(server.path(name)).unwrap(), before, "{command} {name}");
+        }
+    }
+    assert!(!server.path("snapshot.100000002").exists());
+}
+
+#[test]
+fn an_edited_state_file_is_not_overwritten() {
+    let mut server = Running::start();
+    server.shell("echo 7 >data/myid");
+    server.repair();
+    server.shell("echo server.7 >data/version-2/oxkeeper.members");
+    assert!(server.obstacle().contains("did not write"));
+    server.shell("grep -q 7 data/myid; grep -q 7 data/version-2/oxkeeper.members");
+}
+
+#[test]
+fn new_files_follow_a_moved_directory() {
+    for (data, log) in [("data", "log"), ("data/version-2", "log/version-2")] {
+        let mut server = Running::start();
+        server.shell(&format!("mv {data} a; mv {log} b; mkdir {data}"));
+        assert!(matches!(server.store().warning(), Some(DirectoryWarning::Moved(..))));
+        assert_eq!(server.store().check().unwrap(), []);
+
+        server.shell("find a b -type f -delete");
+        server.repair();
+        server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+        server.log.sync().unwrap();
+        server.store().epochs().set_accepted(2).unwrap();
+
+        server.shell(&format!("rmdir {data}; test ! -e {log}; mv a {data}; mv b {log}"));
+        assert_eq!(server.store().warning(), None);
+        assert_eq!(fs::read(server.path("acceptedEpoch")).unwrap(), b"2");
+        assert_eq!(server.crash_and_start().0.found().last, Zxid(LAST.0 + 1));
+    }
+}
+
+#[test]
+fn files_that_are_moved_back_into_a_new_parent_are_intact() {
+    let server = Running::start();
+    server.shell("mv data old; mkdir data; mv old/* data; rmdir old");
+    assert_eq!(server.store().check().unwrap(), []);
+    server.store().data_directories().check_in_place().unwrap();
+}
+
+#[test]
+fn a_log_that_was_moved_out_is_lost() {
+    let server = Running::start();
+    server.shell(&format!("mv log/version-2/{OPEN} log"));
+    assert_eq!(server.store().lost_log().unwrap(), Some(Zxid(LAST.0 - 1)));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn without_its_directory_a_server_writes_only_a_rescue_snapshot() {
+    for (script, reason, place) in [
+        ("rm -r data", "its parent", ""),
+        ("rm -r data; mkdir data", "its parent", "data"),
+        ("rm -r data/version-2; mkdir data/version-2", "replaced", "data/version-2"),
+        ("mv data/version-2 old; rm -r old", "another path", "data"),
+    ] {
+        let mut server = Running::start();
+        server.shell(script);
+        let (outcome, is_held) = server.try_repair(TreeState::Serving(LAST));
+        let obstacle = outcome.unwrap_err().to_string();
+        assert!(is_held && obstacle.contains(reason), "{script}: {obstacle}");
+        assert_eq!(fs::read_dir(server.path("")).map_or(0, Iterator::count), 0, "{script}");
+
+        server.store().data_directories().check_in_place().unwrap_err();
+        let saved = server.store().rescue(LAST, |mut writer| {
+            writer.write_all(&common::body(LAST, 200))?;
+            writer.finish(SnapshotEnd::default())
+        });
+        let expected = server.top.path().join(place).join("oxkeeper.rescue.snapshot.100000002");
+        assert!(saved.unwrap() == expected && expected.exists(), "{script}");
+    }
+}
+
+#[test]
+fn after_a_repair_only_a_new_log_is_required_in_the_log_directory() {
+    for has_new_log in [false, true] {
+        let mut server = Running::start();
+        fs::remove_file(server.path(OPEN)).unwrap();
+        server.repair();
+        if has_new_log {
+            server.log.append(&[payload(LAST.0 + 1, &[7; 50])]).unwrap();
+            server.log.sync().unwrap();
+        }
+        let both = directories(&server.top);
+        fs::remove_dir_all(both.logs()).unwrap();
+        let mismatch = LogDirectory::new(&RealDisk::shared(), &both).check().unwrap();
+        assert_eq!(mismatch.is_some(), has_new_log, "{mismatch:?}");
+    }
+}

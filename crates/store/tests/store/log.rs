@@ -1,0 +1,437 @@
+//! Appending: the bytes on the disk, padding, rolling, failures of the disk.
+
+use crate::common;
+
+use crate::common::{directories, history, open, options, payload, shared};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::format::log::{FILE_HEADER, decode_log};
+use oxkeeper_store::txn_log::padded_size;
+use oxkeeper_store::{AppendError, LogOptions, Pace, Synced, TxnLog};
+use std::path::Path;
+use std::time::Duration;
+
+const DIRECTORY: &str = "/data/version-2";
+
+fn started(disk: &SimDisk, options: LogOptions) -> TxnLog {
+    let opened = open(disk).expect("opens");
+    let mut store = opened.store;
+    if opened.needs_snapshot {
+        common::write_snapshot(&mut store, Zxid(0), Default::default(), 50).expect("space");
+    }
+    store.txn_log(options).expect("lists")
+}
+
+#[test]
+fn padded_lengths_are_those_of_java() {
+    let java = 64 << 20;
+    let cases = [
+        (16, 16, java, 16 + (64 << 20)),
+        (16 + (64 << 20) - 4096, 16 + (64 << 20), java, 16 + (128 << 20)),
+        (16 + (64 << 20) - 4097, 16 + (64 << 20), java, 16 + (64 << 20)),
+        (200 << 20, 16 + (64 << 20), java, 256 << 20),
+        (16, 16, 0, 16),
+        (16, 16, -1024, 16),
+    ];
+    for (position, size, pre_alloc, expected) in cases {
+        assert_eq!(
+            padded_size(position, size, pre_alloc),
+            expected,
+            "{position} {size} {pre_alloc}"
+        );
+    }
+}
+
+#[test]
+fn a_log_is_header_records_and_zeros_of_the_padded_length() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    let payloads: Vec<_> = (1..=3).map(|zxid| payload(zxid, b"data")).collect();
+    log.append(&payloads[..1]).unwrap();
+    log.append(&payloads[1..]).unwrap();
+    assert_eq!(log.sync().unwrap().through, Some(Zxid(3)));
+    let bytes = shared(&disk).read(&Path::new(DIRECTORY).join("log.1")).unwrap();
+    assert_eq!(bytes.len(), 16 + (16 << 10));
+    assert_eq!(log.current_bytes(), bytes.len() as u64);
+    let (records, scan) = decode_log(&bytes);
+    assert_eq!(records.iter().map(|record| record.payload).collect::<Vec<_>>(), payloads);
+    assert_eq!(scan.data_end, scan.good_end);
+}
+
+#[test]
+fn filling_ahead_never_touches_a_record() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 1 << 20, ..options() });
+    let mut expected = Vec::new();
+    for zxid in 1..=60 {
+        let transaction = payload(zxid, &vec![zxid as u8; 10_000]);
+        let helper = log.prepare_ahead();
+        log.append(std::slice::from_ref(&transaction)).unwrap();
+        expected.push((Zxid(zxid), transaction));
+        if let Some(helper) = helper {
+            helper.run().unwrap();
+        }
+        log.sync().unwrap();
+    }
+    disk.crash();
+    assert_eq!(history(&open(&disk).unwrap()), expected);
+}
+
+#[test]
+fn zeros_stay_ahead_of_the_records_and_end_near_a_planned_roll() {
+    use std::os::unix::fs::MetadataExt as _;
+    const TXNS: i64 = 300;
+    if !oxkeeper_kernel::files::reports_errors_per_handle() {
+        return;
+    }
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path();
+    let mut log =
+        TxnLog::new(&oxkeeper_store::RealDisk::shared(), directory, LogOptions::default(), None, 0);
+    let filled = || std::fs::metadata(directory.join("log.1")).unwrap().blocks() * 512;
+    let mut written = 0;
+    for zxid in 1..=TXNS {
+        // The first estimates are too low.
+        let transaction = payload(zxid, &vec![1; if zxid < 100 { 100 } else { 10_000 }]);
+        written += transaction.len() as u64;
+        log.append(&[transaction]).unwrap();
+        while let Some(helper) = log.prepare_for((TXNS - zxid) as u64) {
+            helper.run().unwrap();
+        }
+        assert!(filled() > written + (128 << 10), "{} bytes for {written}", filled());
+    }
+    assert!(filled() < written + (1 << 20), "{} bytes for {written}", filled());
+}
+
+#[test]
+fn a_saturated_log_gets_no_zeros_and_leaves_the_page_cache() {
+    const RECORD_BYTES: usize = 100_000;
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
+    let mut expected = Vec::new();
+    // Returns how often the helper has written.
+    let mut write = |batches: usize, records: usize| {
+        let mut writes = 0;
+        for _ in 0..batches {
+            let zxids = (1..=records).map(|nth| Zxid((expected.len() + nth) as i64));
+            let batch: Vec<_> = zxids
+                .map(|zxid| (zxid, payload(zxid.0, &vec![zxid.0 as u8; RECORD_BYTES])))
+                .collect();
+            log.append(&batch.iter().map(|(_, payload)| payload).collect::<Vec<_>>()).unwrap();
+            log.sync().unwrap();
+            expected.extend(batch);
+            let before = disk.counts().writes;
+            while let Some(helper) = log.prepare_ahead() {
+                helper.run().unwrap();
+            }
+            writes += disk.counts().writes - before;
+        }
+        writes
+    };
+    write(20, 1);
+    assert!(write(50, 1) > 0, "one client with large values does not saturate the log");
+    assert_eq!(disk.counts().evicted_before, 0);
+    write(2, 8);
+    assert_eq!(write(12, 8), 0);
+    // 18.2 MB are written.
+    assert_eq!(disk.counts().evicted_before, 8 << 20);
+    assert!(write(50, 1) > 0, "zeros are back when the load has fallen");
+    disk.crash();
+    assert!(history(&open(&disk).unwrap()) == expected);
+}
+
+#[test]
+fn the_next_file_is_prepared_while_a_long_one_is_written() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 10, ..options() });
+    let prepared = Path::new(DIRECTORY).join("oxkeeper.tmp.next-log");
+    let mut expected = Vec::new();
+    for zxid in 1..=100 {
+        let transaction = payload(zxid, &[zxid as u8; 1000]);
+        log.append(std::slice::from_ref(&transaction)).unwrap();
+        log.sync().unwrap();
+        expected.push((Zxid(zxid), transaction));
+        while let Some(helper) = log.prepare_ahead() {
+            helper.run().unwrap();
+        }
+        let is_there = shared(&disk).exists(&prepared).unwrap();
+        // The file needs 4 KiB of records before.
+        assert_eq!(is_there, zxid % 20 > 3 || zxid % 20 == 0, "behind {zxid}");
+        if zxid % 20 == 0 {
+            log.roll().unwrap();
+        }
+    }
+    let bytes = shared(&disk).read(&Path::new(DIRECTORY).join("log.15")).unwrap();
+    assert_eq!((bytes.len(), decode_log(&bytes).0.len()), (16 + (64 << 10), 20));
+    log.close().unwrap();
+    assert!(!shared(&disk).exists(&prepared).unwrap());
+    disk.crash();
+    assert_eq!(history(&open(&disk).unwrap()), expected);
+}
+
+/// Java does not start on a log without a header.
+#[test]
+fn a_crash_between_the_name_of_a_prepared_file_and_its_records_leaves_a_header() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 256 << 10, ..options() });
+    let first = payload(1, &[1; 20_000]);
+    log.append(std::slice::from_ref(&first)).unwrap();
+    log.sync().unwrap();
+    while let Some(helper) = log.prepare_ahead() {
+        helper.run().unwrap();
+    }
+    let directory = Path::new(DIRECTORY);
+    let second = directory.join("log.2");
+    shared(&disk).rename(&directory.join("oxkeeper.tmp.next-log"), &second).unwrap();
+    shared(&disk).sync_directory(directory).unwrap();
+    drop(log);
+    disk.crash();
+    let mut expected = FILE_HEADER.to_vec();
+    expected.resize(16 + (256 << 10), 0);
+    assert!(shared(&disk).read(&second).unwrap() == expected);
+    assert_eq!(history(&open(&disk).unwrap()), [(Zxid(1), first)]);
+    assert!(!shared(&disk).exists(&second).unwrap());
+}
+
+#[test]
+fn a_log_rolls_by_size_and_on_demand() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { size_limit_bytes: Some(20 << 10), ..options() });
+    for zxid in 1..=40 {
+        log.append(&[payload(zxid, &[1; 1000])]).unwrap();
+        log.sync().unwrap();
+        if zxid == 5 {
+            log.roll().unwrap();
+        }
+    }
+    drop(log);
+    disk.crash();
+    let names: Vec<_> = shared(&disk)
+        .list(Path::new(DIRECTORY))
+        .unwrap()
+        .into_iter()
+        .map(|entry| entry.name)
+        .filter(|name| name.starts_with("log."))
+        .collect();
+    // The thirteenth record of 1,045 bytes begins less than 4,096 bytes before the end of the first
+    // 16 KiB.
+    assert_eq!(names, ["log.1", "log.13", "log.20", "log.6"]);
+    assert_eq!(history(&open(&disk).unwrap()).len(), 40);
+}
+
+#[test]
+fn only_consecutive_zxids_are_appended() {
+    const EPOCH: i64 = 1 << 32;
+    for (next, is_valid) in [
+        ([2, 3], true),
+        ([2, EPOCH + 1], true),
+        ([3, 4], false),
+        ([2, 4], false),
+        ([1, 2], false),
+        ([2, EPOCH + 2], false),
+    ] {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        log.append(&[payload(1, b"a")]).unwrap();
+        log.close_file().unwrap();
+        assert_eq!(log.append(&next.map(|zxid| payload(zxid, b"b"))).is_ok(), is_valid, "{next:?}");
+        disk.crash();
+        assert_eq!(open(&disk).unwrap().last_zxid.0, if is_valid { next[1] } else { 1 });
+    }
+}
+
+#[test]
+fn the_open_log_continues_if_the_next_cannot_be_created() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    log.append(&[payload(1, b"a")]).unwrap();
+    for (zxid, capacity) in [(2, Some(disk.used_bytes())), (3, None)] {
+        disk.set_capacity(capacity);
+        log.roll_if_possible().unwrap();
+        log.append(&[payload(zxid, b"b")]).unwrap();
+        log.sync().unwrap();
+    }
+    disk.lose_unsynced();
+    let opened = open(&disk).unwrap();
+    assert_eq!(opened.last_zxid, Zxid(3));
+    assert_eq!(
+        [1, 2, 3].map(|first| opened.store.logged().has_log(Zxid(first))),
+        [true, false, true]
+    );
+}
+
+#[test]
+fn after_a_failed_sync_nothing_is_written_or_synced_again() {
+    for nth in 0..3 {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        disk.fail_sync(nth);
+        let mut acknowledged = 0;
+        for zxid in 1..=5 {
+            log.append(&[payload(zxid, b"x")]).unwrap();
+            match log.sync() {
+                Ok(synced) => acknowledged = synced.through.unwrap().0,
+                Err(_) => break,
+            }
+        }
+        // The first acknowledgement needs two syncs: the file and its name.
+        assert_eq!(acknowledged, [0, 0, 1][nth as usize]);
+        let before = disk.counts();
+        assert!(matches!(log.append(&[payload(9, b"x")]), Err(AppendError::Fatal(_))));
+        assert!(log.sync().is_err());
+        assert!(log.roll().is_err());
+        assert!(log.prepare_ahead().is_none());
+        assert!(log.close().is_err());
+        assert_eq!(disk.counts(), before, "the disk was touched after a failed sync");
+    }
+}
+
+#[test]
+fn a_full_disk_refuses_a_batch_whole_and_takes_it_later() {
+    for tight in (0..40).map(|i| i * 512) {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        disk.set_capacity(Some(disk.used_bytes() + tight));
+        let mut zxid = 0;
+        let mut kept = Vec::new();
+        loop {
+            let batch: Vec<_> = (1..=3).map(|i| payload(zxid + i, &[i as u8; 700])).collect();
+            match log.append(&batch) {
+                Ok(()) => {
+                    log.sync().unwrap();
+                    zxid += 3;
+                    kept.extend(batch);
+                }
+                Err(error) => {
+                    assert_eq!(error, AppendError::NoSpace);
+                    break;
+                }
+            }
+        }
+        // A crash here finds what was acknowledged.
+        let copy = disk.fork();
+        copy.set_capacity(None);
+        copy.power_cut(tight);
+        assert_eq!(history(&open(&copy).unwrap()).len(), kept.len());
+        disk.set_capacity(None);
+        let more = payload(zxid + 1, b"after");
+        log.append(std::slice::from_ref(&more)).unwrap();
+        log.sync().unwrap();
+        kept.push(more);
+        disk.power_cut(tight);
+        assert_eq!(
+            history(&open(&disk).unwrap())
+                .into_iter()
+                .map(|(_, payload)| payload)
+                .collect::<Vec<_>>(),
+            kept
+        );
+    }
+}
+
+#[test]
+fn a_trial_tells_whether_there_is_room_and_changes_no_history() {
+    for logged in [0, 3] {
+        let disk = SimDisk::new();
+        let mut log = started(&disk, options());
+        (1..=logged).for_each(|zxid| log.append(&[payload(zxid, b"x")]).unwrap());
+        log.sync().unwrap();
+        let large = [payload(logged + 1, &[7; 100_000])];
+        disk.set_capacity(Some(disk.used_bytes() + 50_000));
+        assert_eq!(log.append(&large), Err(AppendError::NoSpace));
+        assert!(!log.has_room(200_000));
+        disk.set_capacity(Some(disk.used_bytes() + 300_000));
+        assert!(log.has_room(200_000));
+        assert_eq!(history(&open(&disk.fork()).unwrap()).len(), logged as usize);
+        log.append(&large).unwrap();
+        log.sync().unwrap();
+        disk.power_cut(1);
+        assert_eq!(history(&open(&disk).unwrap()).len(), logged as usize + 1);
+    }
+}
+
+#[test]
+fn the_reserve_gives_space_back() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { reserve_bytes: 1 << 20, ..options() });
+    assert!(log.hold_reserve().unwrap());
+    disk.set_capacity(Some(disk.used_bytes()));
+    assert_eq!(log.append(&[payload(1, b"x")]), Err(AppendError::NoSpace));
+    assert!(log.release_reserve().unwrap());
+    log.append(&[payload(1, b"x")]).unwrap();
+    assert_eq!(log.sync().unwrap().through, Some(Zxid(1)));
+    assert!(!log.hold_reserve().unwrap(), "there is no space for it");
+    disk.set_capacity(None);
+    assert!(log.hold_reserve().unwrap());
+}
+
+#[test]
+fn force_sync_off_syncs_nothing() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { force_sync: false, ..options() });
+    let before = disk.counts().syncs;
+    log.append(&[payload(1, b"x")]).unwrap();
+    assert_eq!(log.sync().unwrap().through, Some(Zxid(1)));
+    assert_eq!(disk.counts().syncs, before);
+}
+
+#[test]
+fn a_slow_sync_is_reported_in_the_words_that_tools_look_for() {
+    let (synced, elapsed) =
+        (Synced { through: None, file_bytes: 67108880 }, Duration::from_millis(1001));
+    let expected = "fsync-ing the write ahead log in SyncThread:0 took 1001ms which will \
+                    adversely effect operation latency.File size is 67108880 bytes. See the \
+                    ZooKeeper troubleshooting guide";
+    assert_eq!(synced.warning("SyncThread:0", elapsed, 1000).as_deref(), Some(expected));
+    assert_eq!(synced.warning("SyncThread:0", elapsed, 1001), None);
+}
+
+#[test]
+fn a_directory_in_use_is_refused() {
+    let disk = SimDisk::new();
+    let first = open(&disk).unwrap();
+    assert!(matches!(open(&disk), Err(oxkeeper_store::OpenError::InUse(_))));
+    drop(first);
+    assert!(open(&disk).is_ok());
+    let _ = directories();
+}
+
+#[test]
+fn bulk_writes_take_one_fsync_for_8_mib() {
+    use std::io::Write as _;
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
+    log.append(&[payload(1, b"x")]).unwrap();
+    log.sync().unwrap();
+    let mut before = disk.counts().syncs;
+    let mut syncs = || disk.counts().syncs - std::mem::replace(&mut before, disk.counts().syncs);
+
+    log.prepare_ahead().unwrap().run().unwrap();
+    assert_eq!(syncs(), 1, "zeros");
+
+    // Eight of these fit into the window that recovery tolerates, and nine do not.
+    log.append(&(2..19).map(|zxid| payload(zxid, &vec![7; 1_000_000])).collect::<Vec<_>>())
+        .unwrap();
+    assert_eq!(syncs(), 2, "a batch");
+    disk.lose_unsynced();
+    let opened = open(&disk).unwrap();
+    assert_eq!(opened.last_zxid, Zxid(17));
+
+    for (pace, expected) in [(Pace::Background, 3), (Pace::FullSpeed, 2)] {
+        syncs();
+        let mut writer = opened.store.snapshot_writer(Zxid(17), Default::default()).unwrap();
+        writer.set_pace(pace);
+        writer.write_all(&vec![7; 9 << 20]).unwrap();
+        writer.finish_unverified().unwrap();
+        assert_eq!(syncs(), expected, "a snapshot and its name, {pace:?}");
+    }
+}
+
+#[test]
+fn a_record_beyond_the_window_is_synced_in_pieces() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    let before = disk.counts().syncs;
+    log.append(&[payload(1, b"x"), payload(2, &vec![7; 8 << 20]), payload(3, b"x")]).unwrap();
+    assert_eq!(disk.counts().syncs - before, 1 + 9, "before it, and after each piece");
+}

@@ -1,0 +1,345 @@
+//! A server with a `dataLogDir` whose disk goes missing, and all the ways in which such directories
+//! change on purpose.
+
+use crate::common;
+
+use crate::common::{payload, shared, write_snapshot};
+use oxkeeper_proto::{Begins, Milestone, Standing, Zxid};
+use oxkeeper_store::disk::sim::SimDisk;
+use oxkeeper_store::names::{self, Compression};
+use oxkeeper_store::recovery::read_opaque_body;
+use oxkeeper_store::snapshot::SnapshotEnd;
+use oxkeeper_store::txn_log::directory::LogDirectory;
+use oxkeeper_store::{
+    Directories, Disk as _, LogOptions, OpenOptions, StartFindings, Store, TxnLog,
+};
+use std::error::Error;
+use std::io::Write as _;
+use std::path::Path;
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+const DATA: &str = "/data/version-2";
+const LOGS: &str = "/logs/version-2";
+/// The time of all transactions of [`payload`].
+const WRITTEN_MS: i64 = 0x1a2_015b_f1e5;
+
+fn places(data: &str, log: &str) -> Directories {
+    Directories { data: data.into(), log: log.into() }
+}
+
+fn usual() -> Directories {
+    places("/data", "/logs")
+}
+
+fn open(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
+    let mut opened =
+        Store::open_with(&shared(disk), at, &OpenOptions::default(), read_opaque_body)?;
+    if opened.needs_snapshot {
+        write_snapshot(&mut opened.store, Zxid::ZERO, Compression::None, 8)?;
+    }
+    Ok(opened.store)
+}
+
+/// Starts a standalone server.
+fn start(disk: &SimDisk, at: &Directories) -> Outcome<Store> {
+    let store = open(disk, at)?;
+    store.epochs().load_alone(store.found(), store.logged())?;
+    Ok(store)
+}
+
+/// Returns the last zxid of a start on a copy of the disk, or its refusal.
+fn last(disk: &SimDisk, at: &Directories) -> Result<i64, String> {
+    start(&disk.fork(), at).map(|store| store.found().last.0).map_err(|error| error.to_string())
+}
+
+fn standing(store: &Store) -> Outcome<Standing> {
+    let found = StartFindings { server: Some(1), ..store.found() };
+    Ok(store.epochs().load(found, store.logged(), |zxid| store.mark_at(zxid))?.standing)
+}
+
+fn write(store: &Store, zxids: impl Iterator<Item = i64>, force_sync: bool) -> Outcome<TxnLog> {
+    let mut log = store.txn_log(LogOptions { force_sync, ..common::options() })?;
+    append(&mut log, zxids)?;
+    Ok(log)
+}
+
+fn append(log: &mut TxnLog, zxids: impl Iterator<Item = i64>) -> Outcome<()> {
+    log.append(&zxids.map(|zxid| payload(zxid, b"x")).collect::<Vec<_>>())?;
+    Ok(log.sync().map(drop)?)
+}
+
+/// Writes a log as a program does that knows nothing of the record.
+fn write_as_java(disk: &SimDisk, zxids: impl Iterator<Item = i64>) {
+    let mut log = TxnLog::new(&shared(disk), Path::new(LOGS), common::options(), None, 0);
+    append(&mut log, zxids).unwrap();
+}
+
+/// Returns the disk of a server that was killed after ten transactions.
+fn killed() -> SimDisk {
+    let disk = SimDisk::new();
+    write(&start(&disk, &usual()).unwrap(), 1..=10, true).unwrap();
+    disk
+}
+
+/// Moves the files with this prefix to another directory.
+fn move_files(disk: &SimDisk, from: &str, prefix: &str, to: &str) {
+    for entry in disk.list(Path::new(from)).unwrap() {
+        if entry.name.starts_with(prefix) {
+            let path = Path::new(from).join(&entry.name);
+            disk.put(&Path::new(to).join(&entry.name), &disk.read(&path).unwrap());
+            disk.remove(&path).unwrap();
+        }
+    }
+    disk.sync_directory(Path::new(from)).unwrap();
+}
+
+#[track_caller]
+fn assert_refused(outcome: Result<i64, String>, words: &[&str]) {
+    let refusal = outcome.expect_err("a refusal");
+    assert!(words.iter().all(|word| refusal.contains(word)), "{refusal}");
+}
+
+#[test]
+fn missing_logs_are_noticed_after_any_kind_of_stop() {
+    for (force_sync, closes) in [(true, true), (true, false), (false, true), (false, false)] {
+        let disk = SimDisk::new();
+        let log = write(&start(&disk, &usual()).unwrap(), 1..=10, force_sync).unwrap();
+        if closes {
+            log.close().unwrap();
+        }
+        disk.lose_unsynced();
+        move_files(&disk, LOGS, "", "/away");
+        assert_refused(last(&disk, &usual()), &["log.1", "dataLogDir=/logs", "mounted"]);
+        // The line of dataLogDir is lost.
+        assert_refused(last(&disk, &Directories::one("/data")), &["dataLogDir=/logs"]);
+
+        // A refusal leaves the evidence, and the directories can still be brought together.
+        assert!(start(&disk, &usual()).is_err() && start(&disk, &usual()).is_err());
+        let mounted = disk.fork();
+        move_files(&mounted, "/away", "", LOGS);
+        assert_eq!(last(&mounted, &usual()), Ok(10));
+
+        disk.put(Path::new("/logs/initialize"), b"");
+        drop(start(&disk, &usual()).unwrap());
+        assert!(!disk.exists(Path::new("/logs/initialize")).unwrap());
+        assert_eq!(last(&disk, &usual()), Ok(0));
+    }
+}
+
+/// The logs were copied to a new disk, which was then mounted over their old directory.
+#[test]
+fn an_outdated_copy_of_the_logs_is_noticed() {
+    let disk = killed();
+    write(&start(&disk, &usual()).unwrap(), 11..=20, false).unwrap();
+    move_files(&disk, LOGS, "log.b", "/away");
+    assert_refused(last(&disk, &usual()), &["log.b", "mounted"]);
+}
+
+#[test]
+fn directories_may_be_moved_joined_and_divided() {
+    let disk = killed();
+    move_files(&disk, DATA, "", "/new/data/version-2");
+    move_files(&disk, LOGS, "log.", "/new/logs/version-2");
+    let moved = places("/new/data", "/new/logs");
+    write(&start(&disk, &moved).unwrap(), 11..=20, true).unwrap();
+    assert_eq!(LogDirectory::new(&shared(&disk), &moved).record().unwrap().directories, moved);
+
+    move_files(&disk, "/new/logs/version-2", "log.", "/new/data/version-2");
+    let one = Directories::one("/new/data");
+    write(&start(&disk, &one).unwrap(), 21..=30, true).unwrap();
+    assert_eq!(LogDirectory::new(&shared(&disk), &one).record(), None);
+
+    move_files(&disk, "/new/data/version-2", "log.", LOGS);
+    let divided = places("/new/data", "/logs");
+    assert_eq!(start(&disk, &divided).unwrap().found().last, Zxid(30));
+    move_files(&disk, LOGS, "", "/away");
+    assert_refused(last(&disk, &divided), &["log.15"]);
+}
+
+#[test]
+fn logs_that_nothing_needs_may_be_left_behind() {
+    let elsewhere = places("/data", "/other");
+    let unused = SimDisk::new();
+    drop(start(&unused, &usual()).unwrap());
+    assert_eq!(last(&unused, &elsewhere), Ok(0));
+
+    // A snapshot at the start has everything.
+    let disk = killed();
+    write_snapshot(&mut start(&disk, &usual()).unwrap(), Zxid(10), Compression::None, 8).unwrap();
+    assert_eq!(last(&disk, &elsewhere), Ok(10));
+
+    // So has one before a clean stop. After a crash nobody knows.
+    let mut store = start(&disk, &usual()).unwrap();
+    let log = write(&store, 11..=20, true).unwrap();
+    write_snapshot(&mut store, Zxid(20), Compression::None, 8).unwrap();
+    assert_refused(last(&disk, &elsewhere), &["log.b"]);
+    log.close().unwrap();
+    assert_eq!(last(&disk, &elsewhere), Ok(20));
+
+    // The history is removed, and our own files stay.
+    let wiped = killed();
+    move_files(&wiped, LOGS, "log.", "/away");
+    move_files(&wiped, DATA, "snapshot.", "/away");
+    assert_eq!(last(&wiped, &usual()), Ok(0));
+}
+
+#[test]
+fn another_program_may_go_on_and_purge() {
+    let disk = killed();
+    write_as_java(&disk, 11..=20);
+    write_snapshot(&mut open(&disk, &usual()).unwrap(), Zxid(15), Compression::None, 8).unwrap();
+    move_files(&disk, LOGS, "log.1", "/away");
+    assert_eq!(last(&disk, &usual()), Ok(20));
+}
+
+#[test]
+fn an_earlier_release_may_replace_the_history() {
+    let disk = killed();
+    let record = Path::new(DATA).join(names::LOG_DIRECTORY);
+    let before = disk.read(&record).unwrap();
+    adopt(&mut open(&disk, &usual()).unwrap(), Zxid(5)).unwrap();
+    disk.put(&record, &before);
+    assert_eq!(last(&disk, &usual()), Ok(5));
+}
+
+#[test]
+fn a_directory_without_the_record_opens_and_gets_one() {
+    let disk = killed();
+    let epochs = open(&disk, &usual()).unwrap().epochs();
+    epochs.remember(None, Milestone::unmarked(Zxid(10)), &Begins::of_nothing(), None).unwrap();
+    move_files(&disk, DATA, names::LOG_DIRECTORY, "/away");
+
+    let unmounted = disk.fork();
+    move_files(&unmounted, LOGS, "", "/away");
+    assert_refused(last(&unmounted, &usual()), &["had reached zxid 0xa", "mounted"]);
+    assert!(LogDirectory::new(&shared(&unmounted), &usual()).check().unwrap().is_some());
+
+    assert_eq!(start(&disk, &usual()).unwrap().found().last, Zxid(10));
+    assert!(LogDirectory::new(&shared(&disk), &usual()).record().is_some());
+}
+
+/// Returns the disk of a member that has logged two files in two runs.
+fn member() -> SimDisk {
+    let disk = SimDisk::new();
+    for zxids in [1..=10, 11..=20] {
+        let store = open(&disk, &usual()).unwrap();
+        standing(&store).unwrap();
+        store.epochs().set_accepted(1).unwrap();
+        store.epochs().set_current(1).unwrap();
+        write(&store, zxids, true).unwrap();
+    }
+    disk
+}
+
+fn adopt(store: &mut Store, zxid: Zxid) -> Outcome<()> {
+    let mut writer = store.staged_snapshot_writer(zxid)?;
+    writer.write_all(&common::body(zxid, 8))?;
+    writer.finish(SnapshotEnd::default())?;
+    Ok(store.adopt_staged(zxid)?)
+}
+
+/// Stops `work` before each of its steps on a copy of the disk, cuts the power, and lets `check`
+/// look at the result. Its second argument says whether the work was finished.
+fn at_each_crash(disk: &SimDisk, work: fn(&SimDisk) -> Outcome<()>, check: fn(&SimDisk, bool)) {
+    for step in 1.. {
+        let disk = disk.fork();
+        disk.stop_before(step);
+        let outcome = work(&disk);
+        let is_finished = disk.stopped_before().is_none();
+        disk.power_cut(step);
+        check(&disk, is_finished);
+        if is_finished {
+            assert!(step > 10, "the work has only {step} steps");
+            return outcome.unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_member_without_its_logs_has_a_gap_until_it_has_a_new_history() {
+    let disk = member();
+    move_files(&disk, LOGS, "", "/away");
+    let catch_up = |disk: &SimDisk| {
+        let mut store = open(disk, &usual())?;
+        assert_eq!(standing(&store)?, Standing::Gap);
+        adopt(&mut store, Zxid(30))
+    };
+    at_each_crash(&disk, catch_up, |disk, is_finished| {
+        let store = open(disk, &usual()).unwrap();
+        let has_caught_up = store.found().last == Zxid(30);
+        assert!(has_caught_up || !is_finished);
+        let expected = if has_caught_up { Standing::Whole } else { Standing::Gap };
+        assert_eq!(standing(&store).unwrap(), expected);
+    });
+}
+
+#[test]
+fn a_java_leader_may_truncate_the_recorded_log() {
+    let disk = member();
+    move_files(&disk, LOGS, "log.b", "/away");
+    assert_eq!(standing(&open(&disk.fork(), &usual()).unwrap()).unwrap(), Standing::Gap);
+    disk.put(&Path::new(DATA).join("acceptedEpoch"), b"2");
+    assert_eq!(standing(&open(&disk, &usual()).unwrap()).unwrap(), Standing::Whole);
+}
+
+#[test]
+fn no_crash_makes_a_member_miss_its_own_logs() {
+    let life = |disk: &SimDisk| {
+        let mut store = open(disk, &usual())?;
+        standing(&store)?;
+        write(&store, 21..=25, false)?.close()?;
+        store.truncate(Milestone::unmarked(Zxid(5)))?;
+        write(&store, 6..=8, true)?.close()?;
+        adopt(&mut store, Zxid(30))?;
+        Ok(write(&store, 31..=35, false)?.close()?)
+    };
+    at_each_crash(&member(), life, |disk, _| {
+        assert_eq!(standing(&open(disk, &usual()).unwrap()).unwrap(), Standing::Whole);
+    });
+}
+
+#[test]
+fn no_crash_loses_the_confirmation_of_the_operator() {
+    let disk = killed();
+    move_files(&disk, LOGS, "", "/away");
+    disk.put(Path::new("/logs/initialize"), b"");
+    let confirm = |disk: &SimDisk| start(disk, &usual()).map(drop);
+    at_each_crash(&disk, confirm, |disk, _| assert_eq!(last(disk, &usual()), Ok(0)));
+}
+
+/// Leaves a snapshot as a restore does that knows nothing of the dataLogDir.
+fn restore(disk: &SimDisk, zxid: i64, time_ms: i64) {
+    move_files(disk, DATA, "", "/away");
+    let one = Directories::one("/data");
+    write_snapshot(&mut open(disk, &one).unwrap(), Zxid(zxid), Compression::None, 8).unwrap();
+    LogDirectory::new(&shared(disk), &one).note_restored(Zxid(zxid), time_ms).unwrap();
+}
+
+#[test]
+fn old_logs_do_not_undo_a_restore() {
+    // In the middle of a log, even by a clock that is behind; and just before one.
+    for (zxid, time_ms) in [(5, WRITTEN_MS - 1), (0, WRITTEN_MS + 1)] {
+        let disk = killed();
+        restore(&disk, zxid, time_ms);
+        assert_refused(last(&disk, &usual()), &["log.1", "would undo it", "--move-aside"]);
+        assert!(open(&disk, &usual()).is_err(), "a member is refused, too");
+
+        let cleared = disk.fork();
+        move_files(&cleared, LOGS, "", "/away");
+        assert_eq!(last(&cleared, &usual()), Ok(zxid));
+
+        disk.put(Path::new("/logs/initialize"), b"");
+        drop(start(&disk, &usual()).unwrap());
+        assert_eq!(last(&disk, &usual()), Ok(10));
+    }
+}
+
+#[test]
+fn another_program_may_continue_a_restored_state() {
+    let disk = killed();
+    restore(&disk, 10, WRITTEN_MS - 1);
+    assert_eq!(last(&disk, &usual()), Ok(10), "the old log adds nothing");
+    write_as_java(&disk, 11..=20);
+    assert_eq!(last(&disk, &usual()), Ok(20));
+}

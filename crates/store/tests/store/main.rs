@@ -1,0 +1,13 @@
+//! Integration tests of `oxkeeper-store`.
+
+mod adopt;
+mod common;
+mod corruption;
+mod directory;
+mod failing_disk;
+mod integrity;
+mod java;
+mod large;
+mod log;
+mod log_directory;
+mod power_loss;

@@ -1,0 +1,5 @@
+//! Integration tests of `oxkeeper-tree`.
+
+mod model;
+mod rules;
+mod watches;

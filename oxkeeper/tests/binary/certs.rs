@@ -1,0 +1,103 @@
+//! What `oxkeeper certs` writes and refuses. `compat-tests/tests/security/generated_certificates.rs` uses its files.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use oxkeeper_keystore::Certificate;
+use oxkeeper_testkit::TemporaryDirectory;
+
+fn certs(directory: &Path, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
+    command.arg("certs").arg("--dir").arg(directory).args(arguments).output().expect("it runs")
+}
+
+fn make(directory: &Path, arguments: &[&str]) {
+    let output = certs(directory, arguments);
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn refusal(directory: &Path, arguments: &[&str]) -> String {
+    let output = certs(directory, arguments);
+    assert_eq!(output.status.code(), Some(2), "{arguments:?}: {output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn certificate(path: &Path) -> Certificate {
+    let store = oxkeeper_keystore::read(&fs::read(path).expect("a file"), "", None);
+    store.expect("a store").trusted.remove(0)
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).expect("a file").permissions().mode() & 0o777
+}
+
+#[test]
+fn only_members_have_host_names() {
+    let directory = TemporaryDirectory::new();
+    let path = &directory.path;
+    make(path, &["--member", "zk1.example.org,10.0.0.1,[fd00::1]", "--client", "zk2", "--days=2"]);
+    let authority = certificate(&path.join("ca.pem"));
+    let member = certificate(&path.join("member-zk1.example.org.pem"));
+    let client = certificate(&path.join("client-zk2.pem"));
+    assert!(["zk1.example.org", "10.0.0.1", "fd00::1"].iter().all(|host| member.names_host(host)));
+    assert!(!member.names_host("zk2") && !client.names_host("zk2"));
+    assert_eq!(client.subject(), "CN=zk2");
+    assert_eq!(member.not_after() - member.not_before(), 2 * 86_400 + 3600);
+    assert!(authority.is_ca() && !member.is_ca() && !client.is_ca());
+    for secret in ["ca.key", "member-zk1.example.org.pem", "client-zk2.pem"] {
+        assert_eq!(mode(&path.join(secret)), 0o600, "{secret}");
+    }
+}
+
+#[test]
+fn a_renewal_keeps_the_authority_and_the_mode_of_the_file() {
+    let directory = TemporaryDirectory::new();
+    let (path, store) = (&directory.path, directory.path.join("member-localhost.pem"));
+    make(path, &[]);
+    let (authority, old) = (certificate(&path.join("ca.pem")), certificate(&store));
+    fs::set_permissions(&store, fs::Permissions::from_mode(0o640)).expect("our file");
+    make(path, &["--member", "localhost", "--days", "3650", "--installed-in", "/etc/zoo keeper"]);
+    let new = certificate(&store);
+    assert_eq!(certificate(&path.join("ca.pem")), authority);
+    assert!(new != old && new.is_issued_by(&authority));
+    assert_eq!(new.not_after(), authority.not_after());
+    assert_eq!(mode(&store), 0o640);
+    let lines = fs::read_to_string(path.join("member-localhost.cfg")).expect("its lines");
+    assert!(
+        lines.contains("ssl.keyStore.location=/etc/zoo keeper/member-localhost.pem\n"),
+        "{lines}"
+    );
+}
+
+#[test]
+fn wrong_names_are_refused_before_anything_is_written() {
+    let directory = TemporaryDirectory::new();
+    for (arguments, message) in [
+        (&["--member", "zk1:2888"][..], "do not include a port"),
+        (&["--member", "zk1,"], "invalid hostname"),
+        (&["--member", "../zk1"], "invalid hostname"),
+        (&["--client", "a/b"], "ASCII letters"),
+        (&["--client", "a,b"], "repeat --client"),
+        (&["--client", "a", "--client", "a"], "given twice"),
+        (&["--days", "0"], "--days"),
+    ] {
+        let said = refusal(&directory.path, arguments);
+        assert!(said.contains(message), "{arguments:?}: {said}");
+    }
+    assert_eq!(fs::read_dir(&directory.path).expect("a directory").count(), 0);
+}
+
+#[test]
+fn an_authority_is_never_replaced() {
+    let (one, other) = (TemporaryDirectory::new(), TemporaryDirectory::new());
+    make(&one.path, &[]);
+    make(&other.path, &[]);
+    let authority = certificate(&one.path.join("ca.pem"));
+    fs::copy(other.path.join("ca.key"), one.path.join("ca.key")).expect("a copy");
+    assert!(refusal(&one.path, &[]).contains("not a matching pair"));
+    fs::remove_file(one.path.join("ca.key")).expect("our file");
+    assert!(refusal(&one.path, &[]).contains("one of them is missing"));
+    assert_eq!(certificate(&one.path.join("ca.pem")), authority);
+}
