@@ -97,8 +97,13 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             .env("LLVM_PROFILE_FILE", place.join(profile));
         command
     };
-    let chosen = ["-p", "oxkeeper-sim", "--test", "cluster", "--test", "standalone"];
-    execute(cargo(&chosen, "%p-%m.profraw").args(["--", "--include-ignored"]))?;
+    let chosen = ["-p", "oxkeeper-sim", "--test", "sim"];
+    execute(cargo(&chosen, "%p-%m.profraw").args([
+        "--",
+        "--include-ignored",
+        "cluster::",
+        "standalone::",
+    ]))?;
     let messages = cargo(&[&chosen[..], &["--no-run"]].concat(), "none.other")
         .output()
         .map_err(|error| format!("cargo: {error}"))?;

@@ -96,6 +96,26 @@ pub fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
 /// dependencies.
 pub const UNOPTIMISED: &str = "profile.dev.opt-level = 0";
 
+/// Returns cargo options that replace the build script of `aws-lc-sys` with its output, for
+/// commands that link nothing. The script compiles C code for over a minute.
+pub fn without_aws_lc_build(triple: &str) -> [String; 2] {
+    let mut lock = include_str!("../../../Cargo.lock").lines();
+    lock.find(|line| *line == r#"name = "aws-lc-sys""#);
+    let version = lock.next().and_then(|line| line.split('"').nth(1));
+    let version = version.expect("Cargo.lock has a version of aws-lc-sys");
+    // The key is the crate's `links` value.
+    let script = format!("target.{triple}.aws_lc_{}", version.replace('.', "_"));
+    [
+        format!("--config={script}.rustc-cfg = ['{}']", triple.replace('-', "_")),
+        format!("--config={script}.include = 'none'"),
+    ]
+}
+
+/// The target triple of this machine's architecture on GNU/Linux.
+pub fn native_triple() -> String {
+    format!("{}-unknown-linux-gnu", std::env::consts::ARCH)
+}
+
 /// Runs `cargo check` of the oldest supported Rust: on the workspace, or with these arguments.
 ///
 /// # Errors
@@ -124,7 +144,7 @@ pub fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
     execute(oldest("rustc").arg("--version"))?;
     let mut check = oldest("cargo");
     check.args(["check", "--keep-going", "--target-dir"]).arg(target().join("oldest"));
-    check.args(["--config", UNOPTIMISED]);
+    check.args(["--config", UNOPTIMISED]).args(without_aws_lc_build(&native_triple()));
     if arguments.is_empty() {
         check.arg("--workspace");
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::clients::target;
-use crate::dependencies::UNOPTIMISED;
+use crate::dependencies::{UNOPTIMISED, without_aws_lc_build};
 use crate::process::{execute, output};
 
 const TARGET: &str = "aarch64-apple-darwin";
@@ -23,17 +23,11 @@ pub fn check(root: &Path, arguments: &[String]) -> Result<(), String> {
     if !Path::new(String::from_utf8_lossy(&libraries).trim()).is_dir() {
         execute(Command::new("rustup").args(["target", "add", TARGET]))?;
     }
-    let id = output(Command::new("cargo").args(["pkgid", "aws-lc-sys"]).current_dir(root))?;
-    let id = String::from_utf8_lossy(&id);
-    let (_, version) = id.trim().rsplit_once('@').ok_or(format!("{id:?} has no version"))?;
-    // The key is the `links` of that crate.
-    let script = format!("target.{TARGET}.aws_lc_{}", version.replace('.', "_"));
 
     let mut check = Command::new("cargo");
     check.args(["check", "--keep-going", "--target", TARGET, "--config", UNOPTIMISED]);
     check.args(["-p", "oxkeeper", "-p", "oxkeeper-server", "-p", "oxkeeper-cli"]);
-    check.arg("--config").arg(format!("{script}.rustc-cfg = ['{}']", TARGET.replace('-', "_")));
-    check.arg("--config").arg(format!("{script}.include = 'none'"));
+    check.args(without_aws_lc_build(TARGET));
     check.arg("--target-dir").arg(target().join("lint"));
     execute(check.args(arguments).current_dir(root))
 }

@@ -37,6 +37,16 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         test::run,
     ),
     (
+        "case",
+        "BINARY::MODULE[::TEST] [--list]: runs black-box tests, also ignored ones, on a debug server",
+        test::case,
+    ),
+    (
+        "run-tests",
+        "BINARY[::MODULE] [argument...]: runs tests by path, without prerequisites or a server build",
+        test::libtest::run,
+    ),
+    (
         "script",
         "NAME: compares the conversations whose names contain this text on Java and on Oxkeeper",
         test::script,

@@ -1,220 +1,247 @@
-//! The steps of the black box: one for each file of `compat-tests/tests`, so that none is
-//! forgotten. A file without a row in [`FILES`] gets every prerequisite and every build.
+//! The black-box steps: one for each top-level module of the binaries in `compat-tests/tests`,
+//! named `BINARY::MODULE`. A test checks that [`MODULES`] is complete.
 
-use std::path::Path;
-
-use super::checks::{BUILDS, C_LIBRARY, DEBUG_BUILD, RELEASE_BUILD};
-use super::step::{Lane, Programs, Scope, Step};
+use super::checks::{C_LIBRARY, DEBUG_BUILD, DEBUG_C_LIBRARY, RELEASE_BUILD};
+use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{
-    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, FOR_CI, GO, HELM, JAVA, JAVA_3_4,
-    JAVA_CLIENTS, KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE,
-    PROMETHEUS, RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
+    BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, GO, HELM, JAVA, JAVA_3_4, JAVA_CLIENTS,
+    KAZOO, KDC, KILL, LATER_SCRIPTS, NETWORK, NODE, Need, PACKAGING, PORCUPINE, PROMETHEUS,
+    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND,
 };
 
 pub const PACKAGE: &str = "oxkeeper-compat-tests";
 
-/// Prefix of the names of these steps.
-pub const PREFIX: &str = "black box: ";
-
-/// The longest files take a few minutes.
+/// The longest modules take a few minutes.
 const LIMIT_MINUTES: u64 = 20;
 
-/// What is special about a file.
+/// How a module runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Trait {
-    /// It starts whole ensembles or depends on the machine's speed: its tests run one at a time.
+enum Property {
+    /// Its tests run one at a time, because each starts an ensemble or needs much CPU time.
     Sequential,
-    /// It bears a busy machine and builds nothing that another file uses, so it runs beside the
-    /// other files.
-    Patient,
-    /// Its servers have short timers to keep, so it runs when the patient files have ended.
+    /// It tolerates a busy machine and builds nothing that another module uses, so it runs beside
+    /// the other modules.
+    Background,
+    /// Its servers have short timeouts, so it runs after the background modules.
     Alone,
     /// It exercises most of the server's threads and locks, so CI gives it a server with debug
     /// assertions.
     DebugServer,
-    /// It runs `oxkeeper bench`, which hands over to `oxkeeper-bench`.
+    /// It runs `oxkeeper bench`, which executes `oxkeeper-bench`.
     LoadGenerator,
-    /// It uses our C library.
+    /// It uses the optimised C library, which users get.
     CLibrary,
+    /// It runs a second time on the debug C library, which has assertions and overflow checks.
+    DebugCLibrary,
 }
 
-use Trait::{Alone, CLibrary, DebugServer, LoadGenerator, Patient, Sequential};
+use Property::{
+    Alone, Background, CLibrary, DebugCLibrary, DebugServer, LoadGenerator, Sequential,
+};
 
-/// Each file with its prerequisites. All files of ensembles have [`JAVA`], since
-/// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on Java's servers.
-static FILES: &[(&str, &[&Need], &[Trait])] = &[
-    ("admin", &[&JAVA], &[Patient]),
-    ("alerts", &[&PROMETHEUS], &[Patient]),
-    ("audit", &[&JAVA], &[Patient]),
-    ("availability", &[&COMPILERS, &JAVA_CLIENTS, &NETWORK], &[Alone]),
-    ("backup", &[&JAVA], &[Patient]),
-    ("batches", &[], &[]),
-    ("budgets", &[], &[]),
-    ("capi", &[&JAVA, &C_CLIENT, &VALGRIND, &GO, &KAZOO], &[CLibrary]),
-    ("capi_bindings", &[&JAVA, &BINDINGS], &[CLibrary]),
-    ("capi_cases", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
-    ("capi_fire", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary]),
-    ("capi_generated", &[&C_CLIENT, &VALGRIND], &[Patient, CLibrary]),
-    ("capi_lifecycle", &[&C_CLIENT, &VALGRIND], &[CLibrary]),
-    ("capi_options", &[&C_CLIENT, &KDC], &[Patient, CLibrary]),
-    ("certificates", &[&JAVA, &TLS_TOOLS], &[Patient]),
-    ("certs", &[&JAVA], &[Patient]),
-    ("chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Sequential, Alone]),
-    ("cli", &[&JAVA], &[Patient]),
-    ("clickhouse", &[&JAVA, &CHDB], &[]),
-    ("clients", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
-    ("collectors", &[&JAVA, &GO], &[Patient]),
-    ("console", &[&JAVA, &BROWSER], &[Patient]),
-    ("containers", &[&NETWORK, &PROMETHEUS, &TLS_TOOLS], &[]),
-    ("cves", &[&JAVA], &[]),
-    ("damage", &[], &[]),
-    ("dashboard", &[], &[LoadGenerator]),
-    ("directories", &[&JAVA], &[Patient]),
-    ("drills", &[], &[Patient]),
-    ("driver", &[&JAVA], &[Patient]),
-    ("elections", &[&JAVA], &[]),
-    ("four_letter_words", &[&JAVA], &[Patient]),
-    ("full_disk", &[], &[]),
-    ("guards", &[&JAVA, &TLS_TOOLS], &[]),
-    ("guides", &[&NETWORK], &[Patient]),
-    ("hazards", &[&JAVA], &[]),
-    ("hbase", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential]),
-    ("health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
-    ("healthy_leader", &[&JAVA, &NETWORK], &[Sequential, Alone]),
-    ("histories", &[&JAVA], &[Patient]),
-    ("kafka", &[&JAVA], &[]),
-    ("kerberos_servers", &[&KDC], &[Patient]),
-    ("kerberos_tokens", &[&JAVA, &KDC], &[Patient]),
-    ("kill", &[&JAVA], &[]),
-    ("limits", &[], &[]),
-    ("links", &[&JAVA, &COMPILERS, &PORCUPINE], &[Sequential, Alone]),
-    ("local_sessions", &[&JAVA], &[Sequential]),
-    ("locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential, Alone]),
-    ("long_acls", &[&JAVA], &[]),
-    ("members", &[&JAVA], &[Sequential, DebugServer]),
-    ("memory", &[&JAVA], &[]),
-    ("metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
-    ("migration", &[&JAVA_3_4, &KAZOO], &[Patient]),
-    ("mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
-    ("old_versions", &[&JAVA_3_4, &PORCUPINE], &[Sequential, Patient]),
-    ("on_call", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
-    ("packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Patient, CLibrary]),
-    ("past", &[&JAVA], &[Patient]),
-    ("process", &[&JAVA], &[]),
-    ("random", &[&JAVA], &[Patient]),
-    ("read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
-    ("readers", &[&JAVA, &KDC, &TLS_TOOLS], &[Patient]),
-    ("reconfig", &[&JAVA, &C_CLIENT, &PORCUPINE], &[Sequential, DebugServer, CLibrary]),
-    ("reload", &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &TLS_TOOLS], &[CLibrary, Alone]),
-    ("resources", &[&COMPILERS, &EXT4], &[]),
-    ("scripts", &[&JAVA], &[Patient]),
+/// Each module with its prerequisites. All ensemble tests have [`JAVA`], because
+/// `OXKEEPER_ENSEMBLE_SUBJECT` can run them on ZooKeeper.
+static MODULES: &[(&str, &[&Need], &[Property])] = &[
+    ("availability::chaos", &[&JAVA, &NETWORK, &PORCUPINE], &[Sequential, Alone]),
+    ("availability::failover", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
+    ("availability::failure_detection", &[&JAVA, &NETWORK, &PORCUPINE], &[Alone]),
+    ("availability::fault_matrix", &[&COMPILERS, &JAVA_CLIENTS, &NETWORK], &[Alone]),
+    ("availability::healthy_leader", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("availability::leader_kills", &[&JAVA, &PORCUPINE], &[Alone]),
+    ("availability::locks", &[&JAVA_CLIENTS, &KAZOO, &NETWORK], &[Sequential, Alone]),
+    ("availability::session_failover", &[&JAVA, &NETWORK], &[Sequential, Alone]),
+    ("clients::c_api", &[&JAVA, &C_CLIENT, &VALGRIND, &GO, &KAZOO], &[CLibrary, DebugCLibrary]),
+    ("clients::c_bindings", &[&JAVA, &BINDINGS], &[CLibrary]),
+    ("clients::c_generated", &[&C_CLIENT, &VALGRIND], &[Background, CLibrary, DebugCLibrary]),
+    ("clients::c_lifecycle", &[&C_CLIENT, &VALGRIND], &[CLibrary, DebugCLibrary]),
+    ("clients::c_mock_server", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary, DebugCLibrary]),
+    ("clients::c_options", &[&C_CLIENT, &KDC], &[Background, CLibrary, DebugCLibrary]),
+    ("clients::c_server_kills", &[&JAVA, &C_CLIENT, &VALGRIND], &[CLibrary, DebugCLibrary]),
+    ("clients::clickhouse", &[&JAVA, &CHDB], &[]),
+    ("clients::driver", &[&JAVA], &[Background]),
+    ("clients::hbase", &[&JAVA, &KDC, &TLS_TOOLS], &[Sequential]),
+    ("clients::kafka", &[&JAVA], &[]),
+    ("clients::third_party", &[&JAVA_CLIENTS, &KAZOO, &NODE, &GO, &RUST_CLIENT, &C_CLIENT], &[]),
+    ("deployment::containers", &[&NETWORK, &PROMETHEUS, &TLS_TOOLS], &[]),
+    ("deployment::kubernetes", &[], &[]),
+    ("deployment::migration_guide", &[&JAVA_3_4, &KAZOO], &[Background]),
+    ("deployment::old_versions", &[&JAVA_3_4, &PORCUPINE], &[Sequential, Background]),
+    ("deployment::packages", &[&JAVA, &C_CLIENT, &PACKAGING, &NETWORK], &[Background, CLibrary]),
+    ("deployment::process", &[&JAVA], &[]),
     (
-        "secure_clients",
+        "deployment::reload",
+        &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &TLS_TOOLS],
+        &[CLibrary, Alone],
+    ),
+    ("deployment::rolling_migration", &[&JAVA_CLIENTS, &KAZOO, &PORCUPINE], &[Sequential]),
+    ("deployment::upgrade", &[&COMPILERS, &PORCUPINE], &[Sequential]),
+    ("ensemble::elections", &[&JAVA], &[]),
+    ("ensemble::local_sessions", &[&JAVA], &[Sequential]),
+    ("ensemble::mixed", &[&JAVA, &PORCUPINE], &[Sequential]),
+    ("ensemble::quorum_options", &[&JAVA, &COMPILERS, &PORCUPINE], &[Sequential, Alone]),
+    ("ensemble::read_only", &[&JAVA, &KAZOO, &C_CLIENT], &[Sequential, DebugServer]),
+    ("ensemble::reconfig", &[&JAVA, &C_CLIENT, &PORCUPINE], &[Sequential, DebugServer, CLibrary]),
+    ("ensemble::roles", &[&JAVA], &[Sequential, DebugServer]),
+    ("ensemble::wildcard_addresses", &[&JAVA, &NETWORK], &[]),
+    ("monitoring::admin_server", &[&JAVA], &[Background]),
+    ("monitoring::alerts", &[&PROMETHEUS], &[Background]),
+    ("monitoring::collectors", &[&JAVA, &GO], &[Background]),
+    ("monitoring::console", &[&JAVA, &BROWSER], &[Background]),
+    ("monitoring::dashboard", &[], &[LoadGenerator]),
+    ("monitoring::four_letter_commands", &[&JAVA], &[Background]),
+    ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[]),
+    ("monitoring::metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
+    ("monitoring::reactors", &[&JAVA], &[Alone]),
+    ("protocol::batches", &[], &[]),
+    ("protocol::flow_control", &[], &[]),
+    ("protocol::harmful_requests", &[&JAVA], &[]),
+    ("protocol::long_acls", &[&JAVA], &[]),
+    ("protocol::overload", &[], &[Sequential, Alone]),
+    ("protocol::random_requests", &[&JAVA], &[Background]),
+    ("protocol::resource_exhaustion", &[&COMPILERS, &EXT4], &[]),
+    ("protocol::scripts", &[&JAVA], &[Background]),
+    ("protocol::size_limits", &[], &[]),
+    ("security::audit", &[&JAVA], &[Background]),
+    ("security::authorization", &[&JAVA, &TLS_TOOLS], &[]),
+    ("security::certificate_validation", &[&JAVA, &TLS_TOOLS], &[Background]),
+    ("security::cves", &[&JAVA], &[]),
+    ("security::file_formats", &[&JAVA, &KDC, &TLS_TOOLS], &[Background]),
+    ("security::generated_certificates", &[&JAVA], &[Background]),
+    ("security::kerberos_servers", &[&KDC], &[Background]),
+    ("security::kerberos_tokens", &[&JAVA, &KDC], &[Background]),
+    (
+        "security::secure_clients",
         &[&JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &KDC, &TLS_TOOLS],
         &[CLibrary],
     ),
-    ("secure_http", &[&JAVA, &TLS_TOOLS], &[Patient]),
-    ("secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS, &PORCUPINE], &[Sequential, Patient]),
-    ("secure_tools", &[&JAVA, &C_CLIENT, &KDC, &TLS_TOOLS], &[Patient, CLibrary]),
-    ("sessions", &[&JAVA, &NETWORK], &[Sequential, Alone]),
-    ("shapes", &[], &[LoadGenerator]),
-    ("silence", &[&JAVA, &NETWORK, &PORCUPINE], &[Alone]),
-    ("storm", &[], &[Sequential, Alone]),
-    ("successions", &[&JAVA, &PORCUPINE], &[Alone]),
-    ("swap", &[&JAVA_CLIENTS, &KAZOO, &PORCUPINE], &[Sequential]),
-    ("syncs", &[&STRACE], &[]),
-    ("threads", &[&JAVA], &[Alone]),
-    ("tools", &[&JAVA], &[LoadGenerator, Patient]),
-    ("unnoticed", &[&JAVA_CLIENTS, &KAZOO, &C_CLIENT], &[CLibrary, Alone]),
-    ("upgrade", &[&COMPILERS, &PORCUPINE], &[Sequential]),
-    ("wildcards", &[&JAVA, &NETWORK], &[]),
-    ("zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
+    ("security::secure_http", &[&JAVA, &TLS_TOOLS], &[Background]),
+    ("security::secure_quorum", &[&JAVA, &KDC, &TLS_TOOLS, &PORCUPINE], &[Sequential, Background]),
+    ("security::secure_tools", &[&JAVA, &C_CLIENT, &KDC, &TLS_TOOLS], &[Background, CLibrary]),
+    ("storage::corruption", &[], &[]),
+    ("storage::crash_recovery", &[&JAVA], &[]),
+    ("storage::data_directories", &[&JAVA], &[Background]),
+    ("storage::drills", &[], &[Background]),
+    ("storage::fsync", &[&STRACE], &[]),
+    ("storage::full_disk", &[], &[]),
+    ("storage::large_logs", &[&JAVA], &[]),
+    ("storage::lost_data", &[&JAVA], &[Background]),
+    ("tools::backup", &[&JAVA], &[Background]),
+    ("tools::benchmark", &[], &[LoadGenerator]),
+    ("tools::cli", &[&JAVA], &[Background]),
+    ("tools::data_tools", &[&JAVA], &[LoadGenerator, Background]),
+    ("tools::guides", &[&NETWORK], &[Background]),
+    ("tools::history", &[&JAVA], &[Background]),
+    ("tools::session_admin", &[&JAVA, &JAVA_CLIENTS, &KAZOO], &[]),
+    ("tools::zkserver", &[&JAVA, &LATER_SCRIPTS], &[]),
 ];
 
 /// Returns the steps that CI runs.
-pub fn checks(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
-    let helpers = Step::tests(&format!("{PREFIX}helpers"), scope, PACKAGE, Programs::Library);
-    let mut steps =
-        vec![helpers.needs(&[&JAVA, &KILL, &NETWORK, &PORCUPINE]).after(&[RELEASE_BUILD])];
-    for file in files(root)? {
-        let mut step = step(&file, scope);
-        if has(&file, DebugServer) {
-            step = step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD]);
+pub fn ci_steps() -> Vec<Step> {
+    let mut steps = Vec::new();
+    for module in modules() {
+        let mut step = step(module);
+        if has(module, DebugServer) {
+            step = with_debug_server(step);
         }
-        step.is_alone = has(&file, Alone);
-        steps.push(if has(&file, Patient) { step.lane(Lane::Waiting) } else { step });
+        if has(module, Background) {
+            step = step.lane(Lane::Waiting);
+        }
+        step.is_alone = has(module, Alone);
+        if has(module, DebugCLibrary) {
+            let debug = step.clone().env("OXKEEPER_CAPI", target().join("capi-debug"));
+            steps.push(debug.named(&format!("{module}, debug")).after(&[DEBUG_C_LIBRARY]));
+        }
+        steps.push(step);
     }
-    steps.push(optional("containers", "helm", &HELM, scope));
+    steps.push(ignored("helm", "deployment::containers", "helm").only_with(&HELM));
     steps.sort_by_key(|step| step.is_alone);
-    Ok(steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect())
+    steps.into_iter().map(|step| step.limit_minutes(LIMIT_MINUTES)).collect()
 }
 
-/// Returns the names of the files, without `.rs`, and of the directories with a row in [`FILES`].
-pub fn files(root: &Path) -> Result<Vec<String>, String> {
-    let directory = root.join("compat-tests/tests");
-    let entries = std::fs::read_dir(&directory)
-        .map_err(|error| format!("{}: {error}", directory.display()))?;
-    let mut names: Vec<String> = entries
-        .flatten()
-        .filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".rs")?.to_owned()))
-        .collect();
-    let rows = FILES.iter().map(|(name, ..)| (*name).to_owned());
-    names.extend(rows.filter(|name| directory.join(name).join("main.rs").exists()));
-    names.sort();
-    Ok(names)
+/// Returns each module as `BINARY::MODULE`.
+pub fn modules() -> impl Iterator<Item = &'static str> {
+    MODULES.iter().map(|(module, ..)| *module)
 }
 
-/// Returns the step of a file, with the release build as its server.
-pub fn step(file: &str, scope: Scope) -> Step {
-    let inherited = std::env::var_os("PATH").unwrap_or_default();
-    let mut path = target().join("debug:").into_os_string();
-    path.push(inherited);
-    let mut step = Step::tests(&format!("{PREFIX}{file}"), scope, PACKAGE, Programs::File(file))
-        .env("PATH", path);
-    let Some((_, needs, _)) = FILES.iter().find(|(name, ..)| *name == file) else {
-        return step.needs(FOR_CI).after(BUILDS);
-    };
+/// Returns the module that has this path, or contains the tests with this path.
+pub fn module_of(path: &str) -> Option<&'static str> {
+    modules().find(|module| module.split("::").eq(path.split("::").take(2)))
+}
+
+/// Returns the step for a module or for a path below it, with the release build as its server.
+///
+/// # Panics
+/// If the path is in no module.
+pub fn step(path: &str) -> Step {
+    let row = MODULES.iter().find(|(module, ..)| Some(*module) == module_of(path));
+    let (module, needs, _) = row.unwrap_or_else(|| panic!("{path} is in no black-box module"));
+    let mut search_path = target().join("debug:").into_os_string();
+    search_path.push(std::env::var_os("PATH").unwrap_or_default());
+    let mut step = Step::tests(path, path).env("PATH", search_path);
     step = step.needs(needs).needs(&[&KILL]).after(&[RELEASE_BUILD]);
-    if has(file, LoadGenerator) {
+    if has(module, LoadGenerator) {
         step = step.after(&[DEBUG_BUILD]);
     }
-    if has(file, CLibrary) {
+    if has(module, CLibrary) {
         step = step.after(&[C_LIBRARY]);
     }
-    if has(file, Sequential) {
+    if has(module, Sequential) {
         step = step.args(&["--test-threads=1"]);
     }
     step
 }
 
-/// Returns the step for the ignored tests of a file that have a word in their names, because they
-/// need something that not every machine can get.
-pub fn optional(file: &str, word: &str, need: &'static Need, scope: Scope) -> Step {
-    let step = step(file, scope).args(&["--ignored", word]).only_with(need);
-    Step { name: format!("{PREFIX}{word}"), ..step }
+/// Returns a step for the ignored tests of a module whose names contain the filter.
+pub fn ignored(name: &str, module: &str, filter: &str) -> Step {
+    step(module).named(name).args(&["--ignored", filter])
 }
 
-fn has(file: &str, wanted: Trait) -> bool {
-    FILES.iter().any(|(name, _, traits)| *name == file && traits.contains(&wanted))
+/// Replaces the step's server with the debug build.
+pub fn with_debug_server(mut step: Step) -> Step {
+    step.after.retain(|build| *build != RELEASE_BUILD);
+    step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD])
+}
+
+fn has(module: &str, property: Property) -> bool {
+    MODULES.iter().any(|(name, _, properties)| *name == module && properties.contains(&property))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::clients::workspace;
 
     #[test]
-    fn every_file_is_a_step() {
-        let steps = checks(&workspace(), Scope::Package).unwrap();
-        for file in ["scripts", "random", "directories", "clients", "drills"] {
-            assert!(steps.iter().any(|step| step.name == format!("{PREFIX}{file}")), "{file}");
+    fn every_test_file_is_a_declared_module_with_a_step() {
+        let mut found = Vec::new();
+        for binary in fs::read_dir(workspace().join("compat-tests/tests")).unwrap().flatten() {
+            let main = fs::read_to_string(binary.path().join("main.rs"))
+                .unwrap_or_else(|_| panic!("move {binary:?} into one of the test binaries"));
+            assert!(!main.contains('{'), "{binary:?}: no step would run a test in main.rs");
+            let declared: Vec<&str> = main
+                .lines()
+                .filter_map(|line| line.split_once("mod ")?.1.strip_suffix(';'))
+                .collect();
+            for file in fs::read_dir(binary.path()).unwrap().flatten() {
+                if let Some(name) = file.file_name().to_str().unwrap().strip_suffix(".rs") {
+                    assert!(name == "main" || declared.contains(&name), "{file:?} is not compiled");
+                }
+            }
+            let binary = binary.file_name();
+            found.extend(declared.iter().map(|module| format!("{}::{module}", binary.display())));
         }
+        found.sort();
+        assert_eq!(modules().collect::<Vec<_>>(), found, "MODULES needs one sorted row for each");
     }
 
     #[test]
-    fn a_file_without_a_row_gets_everything() {
-        let step = step("brand_new", Scope::Package);
-        assert_eq!((step.needs.len(), step.after.as_slice()), (FOR_CI.len(), BUILDS));
+    fn a_test_path_resolves_to_its_module() {
+        assert_eq!(module_of("ensemble::mixed::test::case"), Some("ensemble::mixed"));
+        assert_eq!(module_of("ensemble::mixed"), Some("ensemble::mixed"));
+        assert_eq!(module_of("ensemble::mix"), None);
+        assert_eq!(module_of("ensemble"), None);
     }
 }

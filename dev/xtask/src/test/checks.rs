@@ -1,58 +1,54 @@
-//! The steps of CI, and the order that keeps two processors busy.
+//! The steps of CI, and the order that keeps two cores busy.
 //!
 //! | | main lane | waiting lane | computing lane |
 //! |---|---|---|---|
 //! | first | debug builds, unit tests | prerequisites | release build |
-//! | then | black box | its patient files | lint, simulator, fuzzer and so on, when idle |
-//! | last | its files that run alone | | the same |
+//! | then | black box | its background modules | lint, simulator, fuzzer and so on, when idle |
+//! | last | its modules that run alone | | the same |
 
-use std::path::Path;
-
-use super::black_box::{self, PREFIX};
-use super::step::{Lane, Programs, Scope, Step};
+use super::step::{Lane, Step};
+use super::{black_box, libtest};
 use crate::bench;
 use crate::clients::target;
-use crate::dependencies::UNOPTIMISED;
-use crate::prerequisites::{COMPILERS, GSSAPI, PORCUPINE, VALGRIND};
+use crate::dependencies::{UNOPTIMISED, native_triple, without_aws_lc_build};
+use crate::prerequisites::{COMPILERS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, VALGRIND};
 
 /// Names of the builds. The black box tests the release build; the tests themselves are debug
 /// builds, since link-time optimisation of each would take minutes.
 pub const RELEASE_BUILD: &str = "release build";
 pub const DEBUG_BUILD: &str = "debug build";
 pub const C_LIBRARY: &str = "C library";
-pub const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY];
+pub const DEBUG_C_LIBRARY: &str = "debug C library";
+const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY, DEBUG_C_LIBRARY];
 
 /// Older versions of gofmt exit with 0 even if they find differences.
 const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#;
 
-/// Returns all steps, for a whole run.
-pub fn all(root: &Path) -> Result<Vec<Step>, String> {
-    let mut steps = table(root, Scope::Workspace)?;
+/// Returns the steps of a whole run.
+pub fn all() -> Vec<Step> {
+    let mut steps = table();
     for step in &mut steps {
-        // A build at normal priority would starve the servers.
-        if step.name.starts_with(PREFIX) {
+        if step.name == DEBUG_BUILD {
+            *step = debug_build().args(&["--tests", "--examples"]);
+        } else if step.needs.iter().any(|need| need.name == KILL.name) {
+            // This step starts servers, which a build at normal priority would starve.
             step.after = BUILDS.to_vec();
         } else if step.expects_tests {
             step.after.push(DEBUG_BUILD);
         }
     }
-    Ok(steps)
-}
-
-/// Returns the names of all steps.
-pub fn names(root: &Path) -> Result<Vec<String>, String> {
-    Ok(table(root, Scope::Package)?.into_iter().map(|step| step.name).collect())
+    steps
 }
 
 /// Returns the steps with these names, and the builds that they need.
-pub fn only(root: &Path, names: &[String]) -> Result<Vec<Step>, String> {
-    Ok(in_one_lane(named(table(root, Scope::Package)?, names)?))
+pub fn only(names: &[String]) -> Result<Vec<Step>, String> {
+    Ok(in_one_lane(select(table(), names)?))
 }
 
-/// Keeps the steps with these names, in which "black box: " may be left out.
-pub fn named(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
+/// Keeps the steps with these names. `BINARY` and `MODULE` each select the step `BINARY::MODULE`.
+pub fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
     let is_named = |step: &Step, name: &String| {
-        step.name == *name || step.name.strip_prefix(PREFIX) == Some(name)
+        step.name == *name || step.name.split("::").any(|segment| segment == name)
     };
     if let Some(name) = names.iter().find(|name| !steps.iter().any(|step| is_named(step, name))) {
         let known: Vec<&str> = steps.iter().map(|step| step.name.as_str()).collect();
@@ -67,16 +63,17 @@ pub fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
     let is_needed = |build: &Step| {
         steps.iter().any(|step| step.name == build.name || step.after.contains(&&*build.name))
     };
-    let builds = [release_build(), debug_build(Scope::Package), c_library()];
+    let builds = [release_build(), debug_build(), c_library(), debug_c_library()];
     let mut chosen: Vec<Step> = builds.into_iter().filter(is_needed).collect();
     chosen.extend(steps.into_iter().filter(|step| !step.is_build));
     chosen.into_iter().map(|step| step.lane(Lane::Main)).collect()
 }
 
-fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
+fn table() -> Vec<Step> {
     let unit_tests = |name| {
         Step::new(name, &["cargo", "test", "--no-fail-fast", "--workspace"])
             .args(&["--exclude", black_box::PACKAGE])
+            .expecting_tests()
     };
     // A directory of their own: cargo locks the one in which it builds, and an idle step may hold
     // the lock for minutes.
@@ -85,25 +82,30 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
         Step::new(name, command)
             .args(&["--workspace", "--keep-going", "--config", UNOPTIMISED, "--target-dir"])
             .args(&[&lint_directory])
+            .args(&without_aws_lc_build(&native_triple()))
     };
 
     let mut steps = vec![
         release_build(),
         Step::new("format", &["cargo", "fmt", "--all", "--check"]).limit_minutes(10),
         Step::xtask("licences", &["licences"]).limit_minutes(10),
-        debug_build(scope),
+        debug_build(),
         unit_tests("unit tests"),
         unit_tests("unit tests with Kerberos")
             .args(&["--tests", "--quiet", "--", "--ignored", "kerberos"])
             .needs(&[&GSSAPI]),
         c_library(),
+        debug_c_library(),
+        Step::tests("harness", libtest::HARNESS)
+            .needs(&[&JAVA, &KILL, &NETWORK, &PORCUPINE])
+            .after(&[RELEASE_BUILD]),
     ];
-    steps.extend(black_box::checks(root, scope)?);
+    steps.extend(black_box::ci_steps());
     steps.extend(
         [
             lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
             Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
-            Step::tests("simulator", scope, "oxkeeper-sim", Programs::All).args(&["--ignored"]),
+            Step::tests("simulator", "sim").args(&["--ignored"]),
             Step::new("instructions", &bench::count_command(&target(), false))
                 .needs(&[&VALGRIND])
                 .after(&[RELEASE_BUILD, DEBUG_BUILD]),
@@ -116,7 +118,7 @@ fn table(root: &Path, scope: Scope) -> Result<Vec<Step>, String> {
         ]
         .map(Step::when_idle),
     );
-    Ok(steps)
+    steps
 }
 
 /// Link-time optimisation keeps one processor busy for minutes, so this has a lane of its own.
@@ -126,32 +128,30 @@ fn release_build() -> Step {
         .build()
 }
 
-/// The server with its debug assertions and the load generator; in a whole run, all tests too.
-fn debug_build(scope: Scope) -> Step {
-    let selection: &[&str] = match scope {
-        Scope::Package => &["-p", "oxkeeper", "-p", "oxkeeper-bench"],
-        Scope::Workspace => {
-            &["--workspace", "--tests", "--examples", "--bin=oxkeeper", "--bin=oxkeeper-bench"]
-        }
-    };
-    Step::new(DEBUG_BUILD, &["cargo", "build"]).args(selection).build()
+/// The server with its debug assertions, and the load generator. Selecting a test makes cargo
+/// resolve features as it does for the test steps, so that no crate is compiled twice.
+fn debug_build() -> Step {
+    Step::new(DEBUG_BUILD, &["cargo", "build", "--workspace", "--test=guards"])
+        .args(&["--bin=oxkeeper", "--bin=oxkeeper-bench"])
+        .build()
 }
 
-/// A debug build, since its overflow checks are useful in tests.
 fn c_library() -> Step {
-    Step::xtask(C_LIBRARY, &["install-capi", "--prefix"])
-        .args(&[target().join("capi")])
-        .args(&["--debug"])
+    Step::xtask(C_LIBRARY, &["install-capi", "--prefix"]).args(&[target().join("capi")]).build()
+}
+
+fn debug_c_library() -> Step {
+    Step::xtask(DEBUG_C_LIBRARY, &["install-capi", "--debug", "--prefix"])
+        .args(&[target().join("capi-debug")])
         .build()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::workspace;
 
     fn chosen(names: &[&str]) -> Result<Vec<Step>, String> {
-        only(&workspace(), &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
+        only(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
     }
 
     fn names_of(steps: &[Step]) -> Vec<&str> {
@@ -161,10 +161,10 @@ mod tests {
     #[test]
     fn steps_are_chosen_by_name_with_the_builds_that_they_need() {
         assert_eq!(names_of(&chosen(&["lint", "format"]).unwrap()), ["format", "lint"]);
-        assert_eq!(names_of(&chosen(&["kill"]).unwrap()), [RELEASE_BUILD, "black box: kill"]);
+        assert_eq!(names_of(&chosen(&["fsync"]).unwrap()), [RELEASE_BUILD, "storage::fsync"]);
         assert_eq!(
             names_of(&chosen(&["reconfig", C_LIBRARY]).unwrap()),
-            [RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY, "black box: reconfig"]
+            [DEBUG_BUILD, C_LIBRARY, "ensemble::reconfig"]
         );
         assert!(chosen(&["kil"]).err().expect("no step has this name").contains("\"kil\""));
     }
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_whole_run_has_each_step_once_and_behind_its_builds() {
-        let steps = all(&workspace()).unwrap();
+        let steps = all();
         for (index, step) in steps.iter().enumerate() {
             let earlier = names_of(&steps[..index]);
             assert!(!earlier.contains(&step.name.as_str()), "{}", step.name);

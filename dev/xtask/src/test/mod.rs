@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `step` | what a step is |
 //! | `checks` | the steps of CI, and their order |
-//! | `black_box` | what each file of `compat-tests/tests` needs |
+//! | `black_box` | what each module of `compat-tests/tests` needs |
 //! | `soak` | the long forms of the steps |
 //! | `runner` | runs steps, and reports how they ended |
+//! | `libtest` | selects tests by path, and counts their results |
 //! | `group` | the processes of one step |
 //! | `failures` | finds what failed tests have printed |
 
@@ -19,6 +20,7 @@ mod black_box;
 mod checks;
 mod failures;
 mod group;
+pub mod libtest;
 mod runner;
 pub mod soak;
 mod step;
@@ -29,16 +31,38 @@ mod step;
 /// The steps that failed, or an unknown step.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match arguments {
-        [] => runner::run(root, checks::all(root)?),
+        [] => runner::run(root, checks::all()),
         [option] if option == "--list" => {
-            checks::names(root)?.iter().for_each(|name| println!("{name}"));
+            for step in checks::all() {
+                println!("{}", step.name);
+            }
             Ok(())
         }
         [option, names @ ..] if option == "--only" && !names.is_empty() => {
-            runner::run(root, checks::only(root, names)?)
+            runner::run(root, checks::only(names)?)
         }
         _ => Err("usage: cargo xtask test [--list | --only STEP...]".to_owned()),
     }
+}
+
+/// Runs `cargo xtask case PATH`: one black-box test, or all below a path, including ignored ones.
+/// It uses the debug server, which builds in a fraction of the time.
+///
+/// # Errors
+/// If the path is unknown, or a test fails.
+pub fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let [path, options @ ..] = arguments else {
+        return Err("usage: cargo xtask case BINARY::MODULE[::TEST] [--list]".to_owned());
+    };
+    if black_box::module_of(path).is_none() {
+        let modules: Vec<&str> = black_box::modules().collect();
+        return Err(format!("unknown module in {path:?}; the modules are: {}", modules.join(", ")));
+    }
+    if options.iter().any(|option| option == "--list") {
+        return libtest::run(root, arguments);
+    }
+    let step = black_box::with_debug_server(black_box::step(path));
+    runner::run(root, checks::in_one_lane(vec![step.args(&["--include-ignored"]).args(options)]))
 }
 
 /// Compares the real clients on Java's server and on ours.
@@ -46,7 +70,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 /// # Errors
 /// If something is missing, or a client observes a difference.
 pub fn clients(root: &Path) -> Result<(), String> {
-    runner::run(root, checks::only(root, &["clients".to_owned()])?)
+    runner::run(root, checks::only(&["third_party".to_owned()])?)
 }
 
 /// Runs the conversations of `compat-tests/src/scripts` whose names contain this text.
@@ -55,7 +79,7 @@ pub fn clients(root: &Path) -> Result<(), String> {
 /// If the servers differ, or no name matches.
 pub fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
     let [name] = arguments else { return Err("usage: cargo xtask script NAME".to_owned()) };
-    let mut steps = checks::only(root, &["scripts".to_owned()])?;
+    let mut steps = checks::only(&["scripts".to_owned()])?;
     let scripts = steps.pop().expect("the chosen step follows its builds");
     steps.push(scripts.args(&["--nocapture"]).env("OXKEEPER_SCRIPT", name));
     runner::run(root, steps)

@@ -17,6 +17,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 
 use super::failures;
 use super::group::Group;
+use super::libtest::Totals;
 use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{self, Need};
@@ -176,16 +177,17 @@ impl<'a> Running<'a> {
 
         let output = fs::read(&self.log).unwrap_or_default();
         let output = String::from_utf8_lossy(&output);
+        let totals = Totals::parse(&output);
+        let ran_no_test = step.expects_tests && totals.passed == 0;
         let failure = match status {
             _ if !is_in_time => Some(format!("killed after {} s", step.limit.as_secs())),
             Err(error) => Some(error.to_string()),
             Ok(status) if !status.success() => Some(status.to_string()),
-            Ok(_) if step.expects_tests && !output.contains("test result: ") => {
-                Some("no test program has run".to_owned())
-            }
+            Ok(_) if ran_no_test && totals.ignored == 0 => Some("no test ran".to_owned()),
             Ok(_) => None,
         };
-        let outcome = failure.map_or(Outcome::Passed, |reason| {
+        let success = if ran_no_test { Outcome::Skipped } else { Outcome::Passed };
+        let outcome = failure.map_or(success, |reason| {
             println!("== {} FAILED: {reason}", step.name);
             let reason = format!("{reason}; its output is in {}", self.log.display());
             Outcome::Failed { reason, details: failures::in_output(&output) }
@@ -225,7 +227,7 @@ fn report(ended: &[Ended<'_>], total: Duration, needs: &[&Need]) -> String {
         let lane = if step.lane == Lane::Main { "" } else { ", in the background" };
         let word = match outcome {
             Outcome::Passed => "ok",
-            Outcome::Skipped => "ignored",
+            Outcome::Skipped => "skipped",
             Outcome::Failed { reason, details } => {
                 let _ = write!(printed, "== what {} has printed\n{details}", step.name);
                 let _ = writeln!(failed, "FAILED {}: {reason}", step.name);
@@ -380,9 +382,21 @@ mod tests {
     }
 
     #[test]
-    fn a_step_of_tests_fails_if_none_has_run() {
-        let steps = [("silent", "true"), ("tested", "echo 'test result: '")]
-            .map(|(name, script)| Step { expects_tests: true, ..shell(name, script) });
-        assert_eq!(Place::new().run(&steps), Err("failed: silent".to_owned()));
+    fn a_test_step_is_ok_only_if_a_test_ran() {
+        for (summary, expected) in [
+            ("", "FAILED"),
+            ("test result: ok. 0 passed; 0 failed; 0 ignored;", "FAILED"),
+            ("test result: ok. 0 passed; 0 failed; 2 ignored;", "skipped"),
+            ("test result: ok. 10 passed; 0 failed; 2 ignored;", "ok"),
+        ] {
+            let place = Place::new();
+            let steps =
+                [Step { expects_tests: true, ..shell("step", &format!("echo '{summary}'")) }];
+            let path = place.directory.path();
+            let ended = run_lanes(&steps, path, path, &place.is_interrupted);
+            let report = report(&ended, Duration::ZERO, &[]);
+            assert!(report.contains(&format!("{expected:7}  step")), "{summary}: {report}");
+            assert_eq!(verdict(&ended, 1).is_err(), expected == "FAILED", "{summary}");
+        }
     }
 }

@@ -22,20 +22,6 @@ pub enum Lane {
     Computing,
 }
 
-/// How cargo is asked for some tests of one package.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// Build only these tests.
-    Package,
-    /// Take them from the build of all tests.
-    ///
-    /// Cargo derives the features of each dependency from all packages and targets that a command
-    /// selects. A command with `-p` would therefore compile most crates again, with slightly other
-    /// features, which adds minutes for each package. So a whole run selects every test in every
-    /// step, and gives cargo a runner that starts only the wanted programs.
-    Workspace,
-}
-
 /// A command of a run.
 #[derive(Clone)]
 pub struct Step {
@@ -53,7 +39,7 @@ pub struct Step {
     pub is_alone: bool,
     /// Whether other steps use what it makes, so that its failure ends the run.
     pub is_build: bool,
-    /// Whether it fails unless a test program reports a result.
+    /// Whether it fails if it selects no test, and is skipped if all its tests are ignored.
     pub expects_tests: bool,
     /// A prerequisite that not every machine can get. Without it the step is skipped.
     pub only_with: Option<&'static Need>,
@@ -84,27 +70,17 @@ impl Step {
         Self::new(name, &[&*PROGRAM]).args(arguments)
     }
 
-    /// Runs test programs of a package. Further arguments go to these programs.
-    pub fn tests(name: &str, scope: Scope, package: &str, programs: Programs<'_>) -> Self {
-        let (selection, pattern): (&[&str], String) = match programs {
-            Programs::All => (&["--tests"], "*".to_owned()),
-            Programs::Library => (&["--lib"], format!("{}-*", package.replace('-', "_"))),
-            Programs::File(file) => (&["--test", file], format!("{file}-*")),
-        };
-        let step = Self::new(name, &["cargo", "test", "--no-fail-fast"]);
-        let step = match scope {
-            Scope::Package => step.args(&["-p", package]).args(selection).args(&["--"]),
-            Scope::Workspace => {
-                let program = "$CARGO_PKG_NAME:${0##*/}";
-                let script =
-                    format!(r#"case {program} in {package}:{pattern}) exec "$0" "$@"; esac"#);
-                let runner = format!("target.'cfg(unix)'.runner = ['sh', '-c', '{script}']");
-                // Unless it is quiet, cargo names the programs that are not started, too.
-                step.args(&["--workspace", "--tests", "--config", &runner, "--quiet"])
-                    .args(&["--", "--format=pretty"])
-            }
-        };
-        Self { expects_tests: true, ..step }
+    /// Runs the tests of a binary, or of `BINARY::MODULE`. Further arguments go to libtest.
+    pub fn tests(name: &str, path: &str) -> Self {
+        Self::xtask(name, &["run-tests", path]).expecting_tests()
+    }
+
+    pub fn expecting_tests(self) -> Self {
+        Self { expects_tests: true, ..self }
+    }
+
+    pub fn named(self, name: &str) -> Self {
+        Self { name: name.to_owned(), ..self }
     }
 
     pub fn args(mut self, arguments: &[impl AsRef<OsStr>]) -> Self {
@@ -149,14 +125,4 @@ impl Step {
         self.command.splice(0..0, ["nice", "-n", "19"].map(OsString::from));
         self.lane(Lane::Computing)
     }
-}
-
-/// Test programs of a package.
-#[derive(Clone, Copy)]
-pub enum Programs<'a> {
-    All,
-    /// The tests in `src`.
-    Library,
-    /// A file of `tests`, without `.rs`.
-    File(&'a str),
 }
