@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read() {
+    fn server_addresses_are_parsed() {
         for (text, expected) in [
             ("host", Some(("host", 2181))),
             ("host:1", Some(("host", 1))),

@@ -326,7 +326,7 @@ mod tests {
 
     /// Returns what Java's class prints behind the arrow.
     #[test]
-    fn digests_are_those_of_java() {
+    fn password_digests_match_zookeeper() {
         for (algorithm, text, expected) in [
             ("SHA1", "super:secret", "super:lK75jTNcA+U9vtVEw5vB51mj/w4="),
             ("SHA1", "a:b:c", "a:cLzgnoJ6mP5qz3w+mwvPE2vDgu0="),

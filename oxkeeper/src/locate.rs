@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_reads_back_what_is_quoted() {
+    fn quoted_values_round_trip_through_a_shell() {
         for value in ["", "/a b # c", "it's $(echo x) `echo y` \\ \"z\"\n'", "目录"] {
             let quoted = String::from_utf8(quoted(value.as_bytes())).unwrap();
             let script = format!("value={quoted}; printf %s \"$value\"");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_former_place_of_the_process_id_is_known() {
+    fn legacy_pid_file_directory_is_derived_from_zoo_cfg() {
         for (text, directory) in [
             ("#dataDir=/old\n dataDir = /a \r\n", "/a"),
             ("dataDir=/a # 目录\n", "/a # 目录"),

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_have_every_option() {
+    fn man_pages_list_every_option() {
         let text = |page: io::Result<Vec<u8>>| {
             String::from_utf8(page.expect("in memory")).expect("UTF-8").replace("\\-", "-")
         };
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_is_described_to_shells() {
+    fn shell_completions_include_cli_commands_and_options() {
         let cli = cli_arguments(Command::new("cli"));
         cli.clone().debug_assert();
         assert!(cli.get_arguments().any(|argument| argument.get_long() == Some("server")));

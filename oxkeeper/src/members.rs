@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_not_guessed_for_neighbours_on_one_machine() {
+    fn client_port_is_not_guessed_for_members_on_the_same_host() {
         let members = membership(
             "server.1=a:2888:3888\nserver.2=a:2889:3889\nserver.3=b:2888:3888\nserver.4=a:1:2;\
              2184\n",
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_for_tls_belongs_on_no_line_of_a_member() {
+    fn advice_never_suggests_a_tls_port_in_a_server_line() {
         assert!(remedy_for_ports("server.2", false).contains(";PORT"));
         let secured = remedy_for_ports("server.2, server.3", true);
         assert!(!secured.contains(";PORT") && secured.contains("server.2, server.3"), "{secured}");

@@ -387,7 +387,7 @@ mod tests {
     use super::own_appenders;
 
     #[test]
-    fn appenders_beside_the_console_are_found() {
+    fn non_console_log_appenders_are_detected() {
         for (text, expected) in [
             (
                 "<root level=\"INFO\">\n<appender-ref ref=\"CONSOLE\" />\n<!-- <appender-ref \

@@ -160,7 +160,7 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn servers_are_listed_alone_and_in_connection_strings() {
+    fn server_arguments_accept_addresses_and_connection_strings() {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
         assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
         assert!(
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_fail_only_if_they_last() {
+    fn status_fails_on_two_leaders_only_if_both_persist() {
         for (rounds, code) in [(1, 0), (usize::MAX, 1)] {
             let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
             let ports = listeners.each_ref().map(|it| it.local_addr().unwrap().port());

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn all_commands_read_times_as_users_and_tools_write_them() {
+    fn common_time_formats_are_parsed() {
         let same = [
             "now",
             "1795405532000",
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_printed_is_read_again() {
+    fn printed_times_can_be_parsed_back() {
         for rule in ["UTC0", "CET-1CEST,M3.5.0,M10.5.0/3", "CST6CDT", "<-03>3", "<+0545>-5:45"] {
             let local = Local::of(Zone::named(rule).expect("rules of POSIX"));
             for at_ms in (0..400).map(|day| NOW_MS - day * 83_221_000) {
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_mean_two_moments_is_rejected() {
+    fn ambiguous_times_are_rejected() {
         for (text, cause) in [
             ("01/02/2026", "order of day and month"),
             ("1.2.26 14:30", "order of day and month"),
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_a_zxid_only_if_the_history_may_have_it() {
+    fn decimal_number_is_a_zxid_only_within_the_history_range() {
         for (text, zxid) in
             [("0x2a", 42), (" 0X2A ", 42), ("42", 42), ("4294967301", (1 << 32) + 5)]
         {
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn typed_options_keep_their_numbers() {
+    fn zxid_time_and_duration_options_accept_plain_numbers() {
         assert_eq!(["20261123", "#2a", "052"].map(zxid), [20_261_123, 42, 42].map(|n| Ok(Zxid(n))));
         assert_eq!(time_ms("99999999999", &berlin(), NOW_MS), Ok(99_999_999_999));
         assert_eq!(["1500", "1.5s", "2m"].map(duration_ms), [1500, 1500, 120_000].map(Ok));

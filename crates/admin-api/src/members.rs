@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_those_of_release_0_2_0() {
+    fn rpc_messages_are_compatible_with_release_0_2_0() {
         for text in [
             r#"{"ask":"serving"}"#,
             r#"{"ask":"heaviest"}"#,

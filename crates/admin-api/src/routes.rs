@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_parameter_counts_and_unknown_ones_are_ignored() {
+    fn first_query_parameter_wins_and_unknown_ones_are_ignored() {
         let pairs = [("do", "set"), ("other", "1"), ("path", ""), ("do", "delete")];
         let query = EditQuery::from_pairs(&pairs.map(|(key, value)| (key.into(), value.into())));
         let (path, action) = (Some(String::new()), Some("set".to_owned()));

@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variables_of_a_jvm_count_in_its_order() {
+    fn jvm_environment_variables_have_the_same_precedence_as_in_java() {
         let value = |arguments: &[&str], variables: &[&str]| {
             let flags = |name: &str| format!("-Xmx1g -Dhttp.proxyHost=x -Djute.maxbuffer={name}");
             let variable = |name: &str| variables.contains(&name).then(|| flags(name));
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_the_script_has_read_lacks_nothing() {
+    fn env_file_causes_no_warning_when_started_by_the_script() {
         let directory = tempfile::tempdir().unwrap();
         let script = "if [ \"$BIG\" ]; then JVMFLAGS=\"-Djute.maxbuffer=8388608\"; fi\n";
         fs::write(directory.path().join("java.env"), script).unwrap();
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn splits_as_a_shell() {
+    fn flags_are_split_like_shell_words() {
         for (text, expected) in [
             ("", vec![]),
             ("  -Da=1\t-Db=2\n", vec!["-Da=1", "-Db=2"]),
@@ -510,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_the_forms_of_the_command_line() {
+    fn all_command_line_forms_are_parsed() {
         let words =
             |words: &[&str]| Source::Positional(words.iter().map(|&word| word.into()).collect());
         for (arguments, source) in [
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn later_definitions_stand_behind_earlier_ones() {
+    fn system_properties_are_collected_in_order_of_precedence() {
         let request =
             serve(&["-Da=3", "-De"], "-Da=1 -Xmx1g -Dx='1 2'", "-Da=2 -javaagent:a.jar=pw")
                 .unwrap();
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_the_scripts_read_is_noticed() {
+    fn unapplied_properties_in_env_files_cause_a_warning() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
         let script = "# -Dzookeeper.skipACL=yes\nexport \
@@ -640,7 +640,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_no_shell_reads_as_meant_is_noticed() {
+    fn env_file_with_bom_or_utf16_causes_a_warning() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
         let script = "\u{feff}JVMFLAGS=-Djute.maxbuffer=5\r\n";
@@ -666,7 +666,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_was_not_replaced_is_no_argument() {
+    fn unexpanded_variable_is_ignored_with_a_warning() {
         let request = serve(&["$JAVA_OPTS", "-Da=b", "zoo.cfg"], "${JVMFLAGS} -Dc=d", "").unwrap();
         assert_eq!(
             (request.source, request.definitions.len()),
@@ -681,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_root_logger_counts() {
+    fn last_root_logger_property_wins() {
         let flags = "-Dzookeeper.root.logger=INFO,CONSOLE";
         let given = ["-Dzookeeper.root.logger=DEBUG"];
         assert_eq!(serve(&given, flags, "").unwrap().root_logger(), Some("DEBUG"));

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_counts_beside_any_list_of_this_ensemble() {
+    fn recorded_membership_overrides_zoo_cfg_of_the_same_ensemble() {
         let directory = grown();
         for (host, listed, voters) in
             [("zk", 2, 5), ("zk", 3, 5), ("zk", 4, 5), ("zk", 7, 5), ("zk", 1, 5), ("other", 3, 3)]
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_ends_when_another_server_has_used_the_directory() {
+    fn recorded_membership_is_discarded_after_another_server_used_the_directory() {
         let directory = grown();
         let voters = || voters_at_start(members("zk", 4, 0), directory.path());
         let accept = |epoch| fs::write(directory.path().join(ACCEPTED_EPOCH), epoch).unwrap();

@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_has_moved_leaves_zoo_cfg() {
+    fn rewriting_zoo_cfg_removes_only_entries_moved_to_the_dynamic_file() {
         let text = b"# members \\\nserver.1=a:1:2\\\n  ;3\ntickTime=2000\r\n  clientPort : 2181\r\
                      clientPortListenBacklog=7\nx=\\\n  server.2\ngroup.1=1";
         for (has_client_port, port_line) in [(true, ""), (false, "  clientPort : 2181\r")] {
@@ -340,7 +340,7 @@ mod tests {
     /// Random files: all other entries keep their meaning, and the last entry names the dynamic
     /// file.
     #[test]
-    fn no_zoo_cfg_loses_an_entry() {
+    fn rewriting_a_random_zoo_cfg_loses_no_entry() {
         const PIECES: &[&str] = &[
             "server.1",
             "clientPort",
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_force_takes_the_place_of_what_was_proposed() {
+    fn activating_a_configuration_replaces_the_proposed_file() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().to_owned();
         let config_file = directory.join("zoo.cfg");
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_two_places_is_enough() {
+    fn membership_is_stored_if_the_config_or_data_directory_is_writable() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().to_owned();
         let parse = |text: &str| Config::parse(text).unwrap();

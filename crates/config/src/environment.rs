@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_people_write_is_read() {
+    fn common_shell_assignments_are_parsed() {
         for (text, name, value) in [
             ("\u{feff}# x\r\nA=1 # y\r\n", "A", "1"),
             ("A='1'; export A", "A", "1"),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_shell_is_named_with_its_line() {
+    fn unsupported_shell_syntax_is_reported_with_its_line() {
         for (text, line, what) in [
             ("A=1\nif [ -n \"$A\" ]; then\nB=2\nfi", 2, "if"),
             ("A=$(hostname)", 1, "$(hostname)"),

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_known_by_their_bytes() {
+    fn commands_are_parsed_from_their_four_bytes() {
         for (index, command) in Command::ALL.into_iter().enumerate() {
             assert_eq!(command as usize, index);
             let bytes = if command == Command::TelnetClose {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_white_list_is_read_as_java_reads_it() {
+    fn whitelist_is_parsed_like_zookeeper() {
         for (property, read_only, names) in [
             (None, false, "hlth srvr"),
             (None, true, "hlth isro srvr"),

@@ -150,7 +150,7 @@ mod tests {
 
     /// The expected values are those of `java @file -XshowSettings:properties -version` in JDK 17.
     #[test]
-    fn argument_files_are_split_as_by_the_launcher() {
+    fn argument_files_are_split_like_the_java_launcher() {
         for (text, expected) in [
             ("-Da=1\t-Db=2\r\n\r\n-Dc=3", &["-Da=1", "-Db=2", "-Dc=3"][..]),
             ("# -Da=1\n-Db=2 # it's -Dc=3\n", &["-Db=2"]),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_expanded_only_before_the_main_class() {
+    fn argument_files_are_expanded_only_before_the_main_class() {
         let directory = tempfile::tempdir().unwrap();
         let at = |text: &str| text.replace("DIR", directory.path().to_str().unwrap());
         fs::write(at("DIR/options"), "-Db=2").unwrap();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_not_the_main_class() {
+    fn flag_value_is_not_mistaken_for_the_main_class() {
         let arguments = format!("--add-modules org.apache.zookeeper.jute -verbose:gc {MAIN} a.cfg");
         assert_eq!(main_class(&words(&arguments)), Some(3));
         assert_eq!(main_class(&words("-Da=b zoo.cfg")), None);

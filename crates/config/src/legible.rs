@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn only_misread_text_is_decoded() {
+    fn only_utf8_misread_as_latin1_is_decoded() {
         for text in ["plain", "端口 # 注意", "grüße 𝄞"] {
             assert_eq!(decoded(&as_read(text)), text);
             assert_eq!(decoded(text), text);
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_stay_and_control_characters_are_escaped() {
+    fn messages_keep_paths_verbatim_and_escape_control_characters() {
         let path = as_read("/ä");
         let text = format!("{} {path}/myid \x1b[2J", as_read("ä"));
         assert_eq!(message(&text, &[path]), "ä /Ã¤/myid \\u{1b}[2J");

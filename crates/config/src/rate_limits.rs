@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_read_as_people_write_them() {
+    fn rate_limit_rules_are_parsed() {
         let text = "# shared\r\n\r\n\
             identity digest:solr\treads=2000 writes = 200/s # the index\r\n\
             Identity \"x509:CN=a b,O=c\" bytes=10MiB\r\
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_line_is_named_with_its_cause() {
+    fn invalid_rule_is_reported_with_its_line_and_cause() {
         for (line, cause) in [
             ("user a reads=1", "unknown rule type \"user\""),
             ("identity", "invalid identity"),

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_key_is_taken_for_a_secret() {
+    fn unknown_key_is_treated_as_a_secret() {
         for key in [
             "ssl.keyStore.password",
             "zookeeper.ssl.keyStore.pasword",
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_shown_without_the_secret_behind_it() {
+    fn secret_appended_to_a_key_is_not_shown() {
         for (key, value, expected) in [
             ("ssl.keyStore.passwordSeCrEt", "", "ssl.keyStore.password"),
             ("zookeeper.ssl.keyStore.passwordSeC", "rEt", "zookeeper.ssl.keyStore.password"),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_masked_in_any_form_of_a_line() {
+    fn secrets_are_masked_in_every_line_syntax() {
         for (text, expected) in [
             (
                 "clientPort=2181\r\nssl.keyStore.pasword : S\r\nsnapCount 5",

@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_that_tls_reads_are_passed_on_to_it() {
+    fn tls_options_are_passed_to_the_tls_crate() {
         for row in rows().filter(|row| matches!(row.status, Status::Supported(Reader::ByTls))) {
             assert!(is_of_tls(row.name), "{}", row.name);
         }

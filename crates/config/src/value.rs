@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_each_kind() {
+    fn each_kind_of_option_value_is_parsed() {
         let port = Kind::Int { min: 0, max: 65535 };
         let java = Kind::JavaInt { min: -10, max: 0xf_ffff };
         let ratio = Kind::Real { min: 0.0, max: 1.0 };
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_a_comment_behind_a_value() {
+    fn inline_comment_after_a_value_is_detected() {
         for (text, expected) in [
             ("2181 # port", Some("2181")),
             ("2181\t#", Some("2181")),

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn the_culprit_of_each_measure_is_listed_and_can_be_on_top() {
+    fn heaviest_client_by_each_sort_key_is_listed_and_sorted_first() {
         let mut clients: Vec<Client> = (0..1000).map(client).collect();
         // It has used more than any other, but is idle now.
         clients[1].cpu_ns *= 50;
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_have_no_hash_and_can_be_hidden() {
+    fn identities_omit_password_hashes_and_can_be_hidden() {
         for (shows_identities, shown) in [(true, json!(["digest:alice"])), (false, json!([]))] {
             let selection =
                 Selection { session: Some(SessionId(2)), shows_identities, ..Selection::default() };
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_read_or_refused() {
+    fn query_parameters_are_parsed_and_validated() {
         let usual = Selection::default();
         for (key, text, expected) in [
             ("sort", "", Some(usual)),

@@ -94,7 +94,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn the_layout_is_that_of_jackson() {
+    fn pretty_printing_matches_jackson() {
         #[derive(Serialize)]
         struct Sample {
             empty: Value,
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_escaped() {
+    fn strings_are_escaped() {
         assert_eq!(
             pretty(&"a\"b\\c/\u{8}\t\n\u{c}\r\u{1b}\u{0}é<script>\u{7f}"),
             "\"a\\\"b\\\\c/\\b\\t\\n\\f\\r\\u001B\\u0000é<script>\u{7f}\""

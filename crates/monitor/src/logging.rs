@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_the_layout_of_java() {
+    fn log_lines_match_the_zookeeper_layout() {
         assert_eq!(
             line(1_795_397_940_007, "1", "main", Level::Info, "binding to port 2181"),
             "2026-11-23 01:39:00,007 [myid:1] - INFO  [main:build@42] - binding to port 2181\n"
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_makes_a_second_line() {
+    fn line_breaks_in_messages_are_escaped() {
         for (message, shown) in [
             ("a\nb", "a\\nb"),
             ("\r\n", "\\r\\n"),
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_one_line_that_can_be_read() {
+    fn json_log_record_is_one_valid_line() {
         let mut out = Vec::new();
         let record = Record::builder()
             .level(Level::Warn)
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn the_root_logger_names_its_appenders() {
+    fn appenders_are_parsed_from_the_root_logger() {
         for (value, appenders) in [
             (None, Appenders::Console),
             (Some("INFO"), Appenders::Console),
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_put_aside() {
+    fn log_files_are_rotated() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("deep/zookeeper.log");
         let mut file = RollingFile::open(&path, 10, 2).unwrap();
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_local() {
+    fn timestamps_use_the_local_time_zone() {
         // Two hours east in summer, one in winter.
         let zone = Zone::named("CET-1CEST,M3.5.0,M10.5.0/3").expect("a rule");
         for (seconds, text) in [
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_read_as_log4j_writes_them() {
+    fn log4j_level_names_are_parsed() {
         for (value, level) in [
             (None, LevelFilter::Info),
             (Some("DEBUG,CONSOLE"), LevelFilter::Debug),

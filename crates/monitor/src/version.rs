@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_zookeepers() {
+    fn version_string_has_the_zookeeper_format() {
         let hash = "293c895a8d966a3ecb92872be4a1daf87d725da2";
         let ours = format!("3.9.6-oxkeeper-{OXKEEPER}, built on 2026-12-29 00:00 UTC");
         for (revision, built, expected) in [
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_find_what_they_look_for() {
+    fn version_string_has_a_parseable_number_and_build_date() {
         let full = full();
         let (version, date) = full.split_once(", built on ").expect("the separator");
         assert!(

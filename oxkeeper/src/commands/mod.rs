@@ -294,12 +294,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_consistent() {
+    fn subcommand_table_is_consistent() {
         program().debug_assert();
     }
 
     #[test]
-    fn a_command_of_the_client_is_pointed_to_cli() {
+    fn zkcli_command_suggests_the_cli_subcommand() {
         for (line, expected) in [
             ("get /x", Some("cli get /x")),
             ("stat /x", Some("cli stat /x")),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_subcommand_is_left_to_the_server() {
+    fn arguments_without_a_subcommand_are_passed_to_the_server() {
         for words in [&[][..], &["zoo.cfg"], &["2181", "/d"], &["-Dx=y", "zoo.cfg"], &["./status"]]
         {
             let words: Vec<String> = words.iter().map(|&word| word.to_owned()).collect();

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_connections_to_the_secure_port_get_the_certificate() {
+    fn client_certificate_is_added_only_for_the_secure_port() {
         let directory = tempfile::tempdir().unwrap();
         let zoo_cfg = directory.path().join("zoo.cfg");
         let tls = "-Dzookeeper.ssl.keyStore.location=/k/k -Dzookeeper.client.secure=true";

@@ -244,7 +244,7 @@ mod tests {
     ];
 
     #[test]
-    fn tls_is_asked_for_by_option() {
+    fn tls_variables_become_zoo_cfg_options() {
         assert_eq!(
             lines(&of(STORES)),
             [
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn users_come_into_a_jaas_file() {
+    fn sasl_user_variables_generate_a_jaas_file() {
         let users = [
             ("ZOO_ENABLE_AUTH", "yes"),
             ("ZOO_SERVER_USERS", "alice,bob"),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_protected_does_not_start() {
+    fn invalid_sasl_variables_fail_startup() {
         for (variables, cause) in [
             (&[("ZOO_ENABLE_AUTH", "yes")][..], "ZOO_SERVER_USERS"),
             (

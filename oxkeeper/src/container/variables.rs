@@ -202,7 +202,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_server_finds_its_number_by_the_name_of_its_host() {
+    fn server_id_is_derived_from_the_host_name() {
         const BY_NAME: &str = "server.1=zk-0.zk.default.svc:2888:3888;2181 \
                                server.2=zk-1.zk.default.svc:2888:3888;2181 server.7=zoo7:1:2;3";
         const BY_ADDRESS: &str =
@@ -227,7 +227,7 @@ pub mod tests {
     }
 
     #[test]
-    fn variables_for_other_images_are_known_from_those_of_kubernetes() {
+    fn unsupported_variables_are_distinguished_from_kubernetes_service_variables() {
         for (name, expected) in [
             ("ZOO_KEEPER_MODE", true),
             ("ZOO_SERVER_ID", false),
@@ -243,7 +243,7 @@ pub mod tests {
     }
 
     #[test]
-    fn a_list_takes_ipv6_addresses_with_and_without_numbers() {
+    fn zoo_servers_accepts_ipv6_addresses_with_and_without_server_ids() {
         let list = "[fd00:1::1]:2888:3888::7,[::1]:1:2,[::]:3:4:observer::9,[::1]:5:6|[::2]:5:6";
         let lines: Vec<String> =
             servers(&of(&[("ZOO_SERVERS", list)])).into_iter().map(|(_, line)| line).collect();
@@ -259,7 +259,7 @@ pub mod tests {
     }
 
     #[test]
-    fn any_option_has_a_variable() {
+    fn zoo_cfg_variables_set_arbitrary_options() {
         assert_eq!(
             any_option("ZOO_CFG_admin_idleTimeout", "5").as_deref(),
             Some("admin.idleTimeout=5")
@@ -268,7 +268,7 @@ pub mod tests {
     }
 
     #[test]
-    fn the_configuration_is_the_official_images() {
+    fn generated_zoo_cfg_matches_the_official_image() {
         let none = configuration(&|_| None, std::iter::empty());
         for line in [
             "dataDir=/data",
@@ -303,7 +303,7 @@ pub mod tests {
     }
 
     #[test]
-    fn the_variables_of_bitnamis_image_mean_the_same_here() {
+    fn bitnami_image_variables_are_supported() {
         let set = configuration(
             &of(&[
                 ("ZOO_SERVERS", "zk-0.zk:2888:3888::1 zk-1.zk:2888:3888::2,zk-2.zk:2888:3888"),

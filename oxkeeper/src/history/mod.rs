@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_are_read_as_servers_print_them() {
+    fn session_ids_are_parsed_as_servers_print_them() {
         for (given, id) in [
             ("0x100001234ab0000", Some(0x100_0012_34ab_0000)),
             (" 0X0100001234AB0000", Some(0x100_0012_34ab_0000)),

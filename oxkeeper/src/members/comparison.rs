@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_zookeeper_3_4_is_compared_with_its_own_line() {
+    fn zookeeper_3_4_member_is_compared_only_with_its_own_server_line() {
         let conf = [
             ("serverId", "2"),
             ("quorumPort", "2888"),

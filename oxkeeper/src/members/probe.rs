@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_build_is_dropped_from_versions_of_zookeeper() {
+    fn build_suffix_is_stripped_from_zookeeper_versions() {
         for (line, expected) in [
             ("3.4.6-1569965, built on 02/20/2014 09:09 GMT", "3.4.6"),
             ("3.4.5-cdh6.3.2--1, built on 11/08/2019 13:15 GMT", "3.4.5"),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn conf_of_zookeeper_3_4_is_no_empty_ensemble() {
+    fn conf_of_zookeeper_3_4_is_not_parsed_as_an_empty_ensemble() {
         assert!(membership("clientPort=2181\nserverId=1\nquorumPort=2888\npeerType=0\n").is_err());
     }
 }

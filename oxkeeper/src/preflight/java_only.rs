@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_script_gives_the_jvm_is_named_without_secrets() {
+    fn ignored_jvm_flags_in_scripts_are_reported_without_secrets() {
         for (script, expected) in [
             ("export JVMFLAGS=\"-javaagent:/a.jar=password=x -Xmx1g\"", &["-javaagent:/a.jar"][..]),
             ("A='$A \\\n -agentlib:jdwp=address=5005'\r\n", &["-agentlib:jdwp"]),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_is_named_once_with_its_variable() {
+    fn each_ignored_jvm_setting_is_reported_once_with_its_variable() {
         let variable = |name: &str| match name {
             "JVMFLAGS" | "JAVA_TOOL_OPTIONS" => Some("-javaagent:/a.jar".to_owned()),
             "JMXPORT" => Some("9999".to_owned()),
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_jvm_with_this_configuration_counts() {
+    fn only_the_jvm_that_uses_this_zoo_cfg_is_inspected() {
         let directory = tempfile::tempdir().unwrap();
         let zoo_cfg = directory.path().join("zoo.cfg");
         for name in ["zoo.cfg", "other.cfg"] {

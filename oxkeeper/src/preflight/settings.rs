@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_option_must_name_the_release_or_an_older_one() {
+    fn compatible_with_must_not_be_newer_than_the_running_release() {
         for (lines, release, expected) in [
             ("", Release(3, 4, 6), Some("set oxkeeper.compatibleWith=3.4")),
             ("", Release(3, 7, 2), Some("set oxkeeper.compatibleWith=3.7")),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn following_the_advice_settles_it() {
+    fn applying_the_suggested_options_clears_the_warnings() {
         for (release, count) in [
             (Release(3, 4, 6), 2),
             (Release(3, 4, 14), 2),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rules_of_3_4_are_too_strict_beside_later_releases() {
+    fn compatible_with_3_4_is_reported_as_too_strict_for_later_releases() {
         let config =
             load("admin.enableServer=false\n4lw.commands.whitelist=*\noxkeeper.compatibleWith=3.4");
         let counts = [Release(3, 4, 14), Release(3, 5, 10)].map(|it| warnings(&config, it).len());
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_beside_3_4_needs_the_highest_id() {
+    fn observer_in_a_zookeeper_3_4_ensemble_needs_the_highest_id() {
         let config = load(
             "admin.enableServer=false\n4lw.commands.whitelist=*\nserver.1=a:2888:3888:observer",
         );
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_that_the_release_ignores_is_named() {
+    fn option_ignored_by_the_running_release_is_reported() {
         let config =
             load("admin.enableServer=false\n4lw.commands.whitelist=*\nobserverMasterPort=2191");
         assert_eq!(heading(&warnings(&config, Release(3, 5, 10))[0]), "remove observerMasterPort");

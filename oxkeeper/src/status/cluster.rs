@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_found_without_guessing_among_neighbours() {
+    fn member_discovery_does_not_guess_ports_on_a_shared_host() {
         for (asked, own_id, lines, expected, problems) in [
             ("b:7", Some(2), "a b c", "a:7 b:7 c:7", 0),
             ("x:7", None, "a;0.0.0.0:1 b;[::]:2 c;d:3", "a:1 b:2 d:3", 0),

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_split_is_reported_once() {
+    fn split_brain_is_reported_once() {
         let with_ports = "1=a:2888;2181 2=a:2889;2182 3=a:2890;2183";
         let splits = [
             vec![
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn healthy_and_unrelated_servers_are_no_split() {
+    fn healthy_or_unrelated_servers_are_not_a_split_brain() {
         let containers = "1=zoo1:2888 2=zoo2:2888 3=zoo3:2888";
         let local = "1=127.0.0.1:2888;2181 2=127.0.0.1:2889;2182";
         let mut in_contact = view("a", Leader, Some(1), THREE);

@@ -154,7 +154,7 @@ mod tests {
 
     /// There may be hundreds of thousands of them.
     #[test]
-    fn a_connection_stays_small() {
+    fn connection_struct_stays_small() {
         // mio's sockets have another field in builds with debug assertions.
         let most = if cfg!(debug_assertions) { 168 } else { 160 };
         assert!(size_of::<Connection>() <= most, "{} bytes", size_of::<Connection>());

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_due_at_their_times_and_not_before() {
+    fn connection_deadlines_expire_on_time_and_not_earlier() {
         let mut deadlines = Deadlines::default();
         let connection = |slot| ConnectionId { slot, serial: 7 };
         for (at_ms, slot) in [(1001, 1), (950, 2), (1100, 3), (2000, 4)] {

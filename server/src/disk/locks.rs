@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_heir_of_a_lock_gets_it() {
+    fn held_directory_lock_is_acquired_only_with_the_inherited_descriptor() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("lock");
         let gets = |inherited: &[Arc<File>]| LockingDisk::new(inherited).lock(&path).unwrap();

@@ -681,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_back_nothing_that_is_durable() {
+    fn full_disk_does_not_roll_back_durable_transactions() {
         let directory = tempfile::tempdir().expect("a directory");
         let dispatcher = standalone(directory.path());
         let open = |slot| Input::OpenSession {

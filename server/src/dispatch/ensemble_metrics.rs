@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_voter_is_timed_once_for_a_proposal() {
+    fn ack_latency_is_recorded_once_per_voter_and_proposal() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
         let acks = AckClock::new(10);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn latencies_between_two_clocks_are_not_negative() {
+    fn clock_skew_does_not_cause_negative_latencies() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
         let entry = |made_ms, mono_ms| LogEntry {

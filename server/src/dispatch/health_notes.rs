@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_clock_is_noticed_and_a_drift_is_not() {
+    fn clock_jump_is_detected_but_drift_is_not() {
         let mut clock = ClockLog::default();
         for second in 0..100 {
             assert_eq!(clock.facts(later(second * 1000, second as i64 * 100)).jump, None);
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_way_counts_for_one_to_two_periods() {
+    fn clock_skew_estimate_is_the_minimum_recent_propagation_delay() {
         let monitor = HealthObservations::new(START.mono_ms, true);
         let ahead = |ms| unpoisoned(monitor.clock.lock()).facts(later(ms, 0)).ahead_ms;
         assert_eq!(ahead(0), None);
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_without_service_is_noted() {
+    fn unavailable_time_is_recorded() {
         let monitor = HealthObservations::new(1_000, false);
         assert_eq!(monitor.service_changed(true, 1_500), Some(500));
         assert_eq!(monitor.service_changed(true, 1_600), None);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_leader_that_replaces_a_failed_one_counts() {
+    fn only_elections_after_a_leader_failure_are_counted() {
         use ElectionCause::{HandOver, LinkLost, Silence, Start};
         let monitor = HealthObservations::new(0, false);
         let found = [(1, Start), (1, LinkLost), (2, HandOver), (3, Silence), (3, Silence)];
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_that_were_held_up_are_no_samples() {
+    fn delayed_transactions_are_excluded_from_the_clock_skew_estimate() {
         let monitor = HealthObservations::new(START.mono_ms, true);
         let packet = oxkeeper_zab::Packet::new(oxkeeper_zab::PacketKind::PING, Zxid(1));
         let inputs = [Input::Packet { link: LinkId(LinkId::DIALLED), packet }];
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_syncs_belong_together_for_a_minute() {
+    fn slow_fsyncs_within_a_minute_are_grouped() {
         let monitor = HealthObservations::new(0, true);
         for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
             monitor.sync_begins(at_ms - 1);

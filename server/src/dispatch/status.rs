@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_is_what_was_set_and_stopping_is_final() {
+    fn status_can_change_until_the_server_is_stopping() {
         let shared = SharedStatus::new(Status::Joining);
         for status in Status::ALL {
             shared.set(status);

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slowest_thread_decides_unless_it_is_stuck() {
+    fn watermark_follows_the_slowest_thread_unless_it_is_stuck() {
         let watermarks = InputWatermarks::new(2, true, 100);
         watermarks.finish_reactor_turn(0, 300, false);
         watermarks.finish_reactor_turn(1, 200, false);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reactor_with_full_batches_is_heard_later() {
+    fn full_event_batches_delay_the_reactor_watermark() {
         let watermarks = InputWatermarks::new(1, false, 100);
         (0..FULL_TURNS).for_each(|turn| watermarks.finish_reactor_turn(0, 200 + turn, true));
         assert_eq!(watermarks.through_ms(500), 100);

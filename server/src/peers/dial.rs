@@ -382,7 +382,7 @@ mod tests {
     use std::net::TcpListener;
 
     #[test]
-    fn a_repeated_attempt_replaces_the_last_repetition_and_keeps_the_first_socket() {
+    fn connect_retry_replaces_the_previous_retry_and_keeps_the_first_socket() {
         let (poll, listener) = (Poll::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
         let socket =
             SocketOptions { keep_alive: false, limits_backoff: true, acknowledge_within: None };

@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn transactions_in_several_queues_are_in_memory_once() {
+    fn learner_queues_share_transaction_payloads() {
         let payload = Bytes::from(vec![7; 1 << 20]);
         let links: Vec<_> = (0..4).map(|_| link()).collect();
         let packets: Vec<Packet> = (1..=40)
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_reads_nothing_is_dropped_at_the_bound() {
+    fn stalled_learner_is_dropped_at_the_queue_limit() {
         let payload = Bytes::from(vec![7; 16 << 20]);
         let (link, _learner) = link();
         let pushed = (1..100).take_while(|zxid| {
@@ -531,7 +531,7 @@ mod tests {
 
     /// The snapshot was taken when 5 was committed; the synchronisation was to reach 3.
     #[test]
-    fn proposals_in_a_later_snapshot_are_not_sent_and_count_as_acknowledged() {
+    fn proposals_contained_in_the_snapshot_are_skipped_and_count_as_acknowledged() {
         let (link, learner) = link();
         link.begin_synchronisation();
         let data = || Bytes::from_static(b"a transaction");

@@ -43,7 +43,7 @@ mod tests {
     use super::warning;
 
     #[test]
-    fn loopback_is_wrong_only_beside_a_remote_member() {
+    fn loopback_address_causes_a_warning_only_with_remote_members() {
         for (own, other, is_wrong) in [
             ("127.0.1.1", "192.0.2.2", true),
             ("::1", "2001:db8::2", true),

@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_fetched_part_by_part_and_then_forgotten() {
+    fn rpc_response_is_fetched_in_chunks_and_then_released() {
         for (length, expected) in [(0, 1), (PART_BYTES, 1), (2 * PART_BYTES + 1, 3)] {
             let answer: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
             let (mut state, mut exchange, mut parts) = (State::default(), exchange(), 0);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_does_not_fit_ends_the_exchange() {
+    fn chunk_with_invalid_offset_or_length_fails_the_rpc() {
         for (offset, total) in [(1, 9), (0, 2), (0, MAX_ANSWER_BYTES + 1)] {
             let mut exchange = exchange();
             let content = "abc".into();

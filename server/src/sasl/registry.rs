@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_stays_while_password_and_rights_do() {
+    fn sasl_user_survives_a_reload_unless_password_or_privileges_change() {
         let before = book(passwords(r#"user_a="1" user_b="2""#), false, &[]);
         for (authority, super_users, expected) in [
             (passwords(r#"user_a="1" user_c="3""#), &["b"][..], "none"),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_principal_stays_while_keys_and_its_id_do() {
+    fn principal_survives_a_reload_unless_keytab_or_mapped_id_changes() {
         for (name, authority, removes_host, expected) in [
             ("app/h@A", keytab("zk/h", "keys and newer ones"), false, "none"),
             ("app@A", keytab("zk/h", "keys"), true, "none"),

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_readings_are_of_the_same_clocks() {
+    fn clock_functions_agree_with_each_other() {
         let (first_ms, us, then) = (now_ms(), now_us(), now());
         let wall_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970").as_millis()

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_holds_the_tree_is_caught() {
+    fn locking_while_holding_the_tree_lock_panics() {
         let tree = std::sync::RwLock::new(1);
         assert_without_tree();
         let guard = TreeGuard::new(tree.read().expect("no thread has panicked"));

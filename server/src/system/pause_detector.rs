@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_late_beat_is_a_suspension() {
+    fn only_a_late_tick_is_reported_as_a_process_pause() {
         let mut pulse = PauseDetector::new(1_000, 50, 2_000);
         assert!(pulse.beat(2_050).is_none());
         assert!(matches!(pulse.beat(3_101), Some(Input::Stalled { since_ms: 2_050 })));

@@ -87,7 +87,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn threads_end_by_their_place_and_not_by_their_start() {
+    fn threads_stop_in_shutdown_stage_order_not_spawn_order() {
         let (sender, ended) = channel();
         let mut group = ThreadGroup::default();
         for place in [ShutdownStage::Log, ShutdownStage::HugePages, ShutdownStage::Reactors] {

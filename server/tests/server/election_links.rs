@@ -167,7 +167,7 @@ fn framed(message: &str) -> Vec<u8> {
 }
 
 #[test]
-fn everybody_hears_everybody_whoever_begins() {
+fn all_peers_exchange_messages_in_any_connection_order() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let text = lines(&ports::<3>());
         let mut nodes: Vec<Node> = (1..=3).map(|sid| Node::new(&ensemble(sid, &text))).collect();
@@ -197,7 +197,7 @@ fn everybody_hears_everybody_whoever_begins() {
 }
 
 #[test]
-fn the_newest_message_waits_and_the_last_is_sent_again() {
+fn only_the_newest_message_is_queued_and_it_is_resent_on_reconnect() {
     for me in [1, 2] {
         let (other, text) = (3 - me, lines(&ports::<2>()));
         let mut node = Node::new(&ensemble(me, &text));
@@ -222,7 +222,7 @@ fn the_newest_message_waits_and_the_last_is_sent_again() {
 }
 
 #[test]
-fn a_higher_number_keeps_its_connection_and_replaces_an_earlier_one() {
+fn connection_from_a_higher_id_is_kept_and_replaces_the_previous_one() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut first = Fake::call(&node, &opening(3, 1));
     first.0.write_all(&framed("one")).unwrap();
@@ -237,7 +237,7 @@ fn a_higher_number_keeps_its_connection_and_replaces_an_earlier_one() {
 }
 
 #[test]
-fn a_lower_number_is_called_back_where_the_configuration_or_it_says() {
+fn lower_id_is_dialled_back_at_its_configured_or_announced_address() {
     let [own, configured, said] = ports::<3>();
     let text = format!(
         "server.2=127.0.0.1:1:{configured}\nserver.3=127.0.0.1:1:{own}\nserver.5=127.0.0.1:1:2\n"
@@ -262,7 +262,7 @@ fn a_lower_number_is_called_back_where_the_configuration_or_it_says() {
 }
 
 #[test]
-fn who_has_the_lower_number_calls_says_who_it_is_and_hangs_up() {
+fn lower_id_sends_its_initial_message_and_disconnects() {
     let [own, other] = ports::<2>();
     let listener = TcpListener::bind(("127.0.0.1", other)).unwrap();
     let mut node = Node::new(&ensemble(1, &lines(&[own, other])));
@@ -280,7 +280,7 @@ fn who_has_the_lower_number_calls_says_who_it_is_and_hangs_up() {
 }
 
 #[test]
-fn who_comes_and_goes_is_told() {
+fn peer_connects_and_disconnects_are_reported() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut changes = Vec::new();
     let fake = Fake::call(&node, &opening(3, 1));
@@ -312,7 +312,7 @@ fn who_comes_and_goes_is_told() {
 }
 
 #[test]
-fn any_pieces_make_a_message() {
+fn fragmented_messages_are_reassembled() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let big = "x".repeat(100_000);
     let mut all = opening(3, 1);
@@ -334,7 +334,7 @@ fn any_pieces_make_a_message() {
 }
 
 #[test]
-fn peers_of_old_and_those_without_a_number_are_served() {
+fn legacy_and_anonymous_peers_are_accepted() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     // Before 3.5: the number alone.
     let mut old = Fake::call(&node, &2i64.to_be_bytes());
@@ -361,7 +361,7 @@ fn peers_of_old_and_those_without_a_number_are_served() {
 }
 
 #[test]
-fn hostile_bytes_cost_only_their_own_connection() {
+fn malformed_input_closes_only_its_own_connection() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut good = Fake::call(&node, &opening(3, 1));
     let with = |tail: &[u8]| [&opening(2, 1)[..], tail].concat();
@@ -394,7 +394,7 @@ fn hostile_bytes_cost_only_their_own_connection() {
 }
 
 #[test]
-fn who_does_not_say_who_it_is_is_not_waited_for() {
+fn unidentified_connection_times_out() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut silent = Fake::call(&node, &[]);
     let mut slow = Fake::call(&node, &opening(3, 1)[..1]);
@@ -416,7 +416,7 @@ fn who_does_not_say_who_it_is_is_not_waited_for() {
 }
 
 #[test]
-fn a_crowd_of_strangers_does_not_keep_a_server_out() {
+fn flood_of_unidentified_connections_does_not_block_a_member() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut crowd = Vec::new();
     for _ in 0..300 {
@@ -431,7 +431,7 @@ fn a_crowd_of_strangers_does_not_keep_a_server_out() {
 }
 
 #[test]
-fn messages_that_nobody_takes_are_bounded() {
+fn receive_queue_is_bounded() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<3>())));
     let mut fake = Fake::call(&node, &opening(3, 1));
     node.turn();
@@ -455,7 +455,7 @@ fn messages_that_nobody_takes_are_bounded() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_tried_again_and_then_the_server_stops() {
+fn binding_a_port_in_use_is_retried_and_then_stops_the_server() {
     let [port] = ports();
     let taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
     for (more, attempts) in
@@ -484,7 +484,7 @@ fn a_port_that_is_taken_is_tried_again_and_then_the_server_stops() {
 }
 
 #[test]
-fn names_are_looked_up_and_all_addresses_tried() {
+fn host_names_are_resolved_and_all_addresses_are_tried() {
     let [own, dead, other] = ports::<3>();
     let listener = TcpListener::bind(("127.0.0.1", other)).unwrap();
     let text = format!(
@@ -507,7 +507,7 @@ fn names_are_looked_up_and_all_addresses_tried() {
 }
 
 #[test]
-fn all_addresses_are_listened_on_if_asked_and_move_with_the_configuration() {
+fn listeners_honour_listen_on_all_ips_and_follow_reconfiguration() {
     let [first, second] = ports::<2>();
     let ensemble = ensemble(
         1,
@@ -530,7 +530,7 @@ fn all_addresses_are_listened_on_if_asked_and_move_with_the_configuration() {
 
 /// As when hundreds of observers start together and the server gets no processor time for a while.
 #[test]
-fn hundreds_that_call_at_once_are_all_answered() {
+fn hundreds_of_simultaneous_peers_are_all_answered() {
     let mut node = Node::new(&ensemble(1, &lines(&ports::<2>())));
     let mut callers: Vec<Fake> = (100..300)
         .map(|sid| {

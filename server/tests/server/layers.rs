@@ -14,6 +14,6 @@ const LAYERS: [&str; 10] = [
 ];
 
 #[test]
-fn no_part_uses_a_later_one() {
+fn modules_depend_only_on_lower_layers() {
     oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), &LAYERS);
 }

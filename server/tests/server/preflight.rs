@@ -46,7 +46,7 @@ fn problems(findings: Vec<Finding>) -> Vec<(i32, String)> {
 }
 
 #[test]
-fn files_that_a_start_refuses_are_found_for_each_port() {
+fn invalid_tls_stores_are_reported_for_each_port() {
     let store = |family: &str, password: &str| {
         format!(
             "{family}keyStore.location=STORES/keytool17.p12\n{family}keyStore.password={password}\n\
@@ -97,7 +97,7 @@ fn files_that_a_start_refuses_are_found_for_each_port() {
 }
 
 #[test]
-fn logins_that_a_start_refuses_are_found() {
+fn invalid_authentication_settings_are_reported() {
     let quorum = format!("{MEMBERS}quorum.auth.enableSasl=true\n");
     for (name, lines, expected) in [
         ("digest", "#jaas=HERE/jaas.conf\n".to_owned(), None),
@@ -126,7 +126,7 @@ fn logins_that_a_start_refuses_are_found() {
 }
 
 #[test]
-fn each_port_in_use_is_named() {
+fn each_port_in_use_is_reported() {
     let ports = [(); 5].map(|()| free_port().unwrap());
     let taken = ports.map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
     let port = |index: usize| ports[index];

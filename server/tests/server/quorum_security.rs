@@ -139,7 +139,7 @@ fn until(nodes: &mut [&mut Node], mut holds: impl FnMut(&[&mut Node]) -> bool) {
 /// Both hear each other, whoever begins, and with each combination of options that a change in
 /// steps passes through.
 #[test]
-fn members_with_options_of_neighbouring_steps_hear_each_other() {
+fn members_connect_at_each_step_of_a_rolling_tls_or_sasl_upgrade() {
     let (plain, tls) = (String::new(), tls_lines());
     let both = format!("portUnification=true\n{tls}");
     let dials = format!("portUnification=true\nsslQuorum=true\n{tls}");
@@ -229,7 +229,7 @@ fn answer(node: &mut Node, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn peers_without_the_right_login_are_refused() {
+fn peers_without_valid_credentials_are_refused() {
     let mut node = Node::new(&load(1, &format!("{}{LOGIN}", two_members()), "secret"));
     let begun = |rest: Vec<u8>| [opening(2), rest].concat();
     let message = [&5_i32.to_be_bytes()[..], b"hello"].concat();
@@ -258,7 +258,7 @@ fn peers_without_the_right_login_are_refused() {
 }
 
 #[test]
-fn silent_peers_hold_nobody_up() {
+fn stalled_handshakes_do_not_block_a_member() {
     for lines in [LOGIN.to_owned(), format!("sslQuorum=true\n{}", tls_lines())] {
         let members = two_members();
         let config = load(1, &format!("{members}quorumCnxnTimeoutMs=600000\n{lines}"), "secret");
@@ -282,7 +282,7 @@ fn silent_peers_hold_nobody_up() {
 }
 
 #[test]
-fn what_is_missing_for_the_protection_stops_the_start() {
+fn incomplete_tls_or_sasl_settings_fail_startup() {
     let members = two_members();
     for (lines, expected) in [
         ("sslQuorum=true", "ssl.quorum.keyStore.location: the option is not set"),
@@ -372,7 +372,7 @@ fn keytab(realm: &str, service: &str, host: &str) -> Vec<u8> {
 /// Otherwise the server would run on and never join.
 #[test]
 #[ignore = "needs libgssapi_krb5"]
-fn a_missing_kerberos_keytab_stops_the_start() {
+fn missing_kerberos_keytab_fails_startup() {
     let config = load(1, &format!("{}quorum.auth.enableSasl=true\n", two_members()), "secret");
     let jaas = config.security.sasl.jaas_file.as_ref().unwrap();
     let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
@@ -385,7 +385,7 @@ fn a_missing_kerberos_keytab_stops_the_start() {
 
 #[test]
 #[ignore = "needs libgssapi_krb5"]
-fn without_kerberos_keys_or_a_ticket_for_its_own_login_a_server_does_not_start() {
+fn learner_login_without_kerberos_keys_or_ticket_fails_startup() {
     let config = load(1, &format!("{}quorum.auth.enableSasl=true\n", two_members()), "secret");
     let jaas = config.security.sasl.jaas_file.as_ref().unwrap();
     let place = |name: &str| jaas.with_file_name(name).display().to_string();
@@ -467,7 +467,7 @@ fn attempts_in_a_minute(
 
 /// Each attempt is a line in the log of the other side.
 #[test]
-fn after_refused_logins_a_server_waits_longer_and_longer() {
+fn reconnects_back_off_after_authentication_failures() {
     let members = two_members();
     let address = |sid: usize| {
         members.lines().nth(sid - 1).unwrap().rsplit_once(':').unwrap().1.parse().unwrap()

@@ -18,7 +18,7 @@ fn load(directory: &Path, lines: &str) -> ServerConfig {
 
 /// Members may have got the file by different ways.
 #[test]
-fn a_line_end_is_no_part_of_the_secret() {
+fn trailing_newline_is_stripped_from_the_session_secret() {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("session-secret");
     fs::create_dir_all(&directory).unwrap();
     let secret = directory.join("secret");

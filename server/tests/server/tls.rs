@@ -21,7 +21,7 @@ fn load(name: &str, lines: &str) -> ServerConfig {
 }
 
 #[test]
-fn each_family_of_options_makes_a_context_of_its_own() {
+fn quorum_and_metrics_options_create_separate_tls_contexts() {
     let config = load(
         "families.cfg",
         "ssl.quorum.keyStore.location=STORES/keytool.jks\nssl.quorum.keyStore.password=changeit\n\
@@ -43,7 +43,7 @@ fn each_family_of_options_makes_a_context_of_its_own() {
 
 /// Java forgets about the client's host as soon as `ssl.authProvider` is set (ZOOKEEPER-4958).
 #[test]
-fn the_hosts_of_clients_are_checked_with_any_auth_provider() {
+fn client_host_names_are_verified_with_any_auth_provider() {
     let stores = "secureClientPort=2281\nssl.keyStore.location=STORES/server.pem\nssl.trustStore.\
                   location=STORES/ca.pem\n";
     let checks = format!("{stores}ssl.clientHostnameVerification=true\n");
@@ -76,7 +76,7 @@ fn the_hosts_of_clients_are_checked_with_any_auth_provider() {
 }
 
 #[test]
-fn a_store_that_cannot_be_used_ends_the_start_with_one_line() {
+fn unusable_key_or_trust_store_fails_startup_with_a_one_line_error() {
     let key = "ssl.keyStore.location=STORES/keytool17.p12\nssl.keyStore.password=changeit\n";
     for (name, lines, parts) in [
         ("missing.cfg", String::new(), ["ssl.keyStore.location: ", "not set"]),

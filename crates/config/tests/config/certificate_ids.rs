@@ -16,14 +16,14 @@ fn load(options: &[&str]) -> Result<Loaded, ConfigError> {
 }
 
 #[test]
-fn the_type_alone_takes_the_only_uri() {
+fn san_identity_defaults_to_the_uri_name() {
     let security = load(&["Type=SAN"]).unwrap().config.security;
     let choice = security.x509_alternative.unwrap();
     assert_eq!((choice.kind, choice.group, security.dropped), (NameKind::Uri, 0, Vec::new()));
 }
 
 #[test]
-fn a_request_without_effect_is_reported() {
+fn ineffective_san_option_is_reported_as_unenforced() {
     for options in [&["SanMatchRegex=^spiffe:"][..], &["Typ=SAN"]] {
         let security = load(options).unwrap().config.security;
         let dropped: Vec<_> = security.dropped.iter().map(|requested| requested.option).collect();
@@ -32,7 +32,7 @@ fn a_request_without_effect_is_reported() {
 }
 
 #[test]
-fn a_choice_that_cannot_work_stops_the_start() {
+fn invalid_san_options_fail_startup() {
     for (option, expected) in [
         ("Type=URI", "allowed: SDN, SAN"),
         ("SanMatchType=0", "has no text form"),

@@ -48,7 +48,7 @@ const DIFFERENCES: &[(&str, &str, &str, &str)] = &[
 ];
 
 #[test]
-fn exit_codes_are_those_of_java() {
+fn exit_codes_match_zookeeper() {
     let vectors =
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     let table = std::fs::read_to_string(vectors.join("exit-codes.tsv")).expect("Java's answers");

@@ -71,7 +71,7 @@ fn warnings(lines: &str, flags: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_default_is_one_that_its_row_allows() {
+fn every_option_default_is_valid() {
     for row in rows() {
         if !row.default.is_empty() {
             assert!(row.kind.parse(row.default).is_some(), "{}={}", row.name, row.default);
@@ -83,7 +83,7 @@ fn every_default_is_one_that_its_row_allows() {
 }
 
 #[test]
-fn a_lean_file_has_the_defaults_of_java() {
+fn minimal_zoo_cfg_gets_zookeeper_defaults() {
     let config = config("", "");
     assert_eq!(config.data_log_dir, config.data_dir);
     assert_eq!(config.tick_time_ms, 3000);
@@ -120,7 +120,7 @@ fn a_lean_file_has_the_defaults_of_java() {
 }
 
 #[test]
-fn no_configuration_is_a_sensible_standalone_server() {
+fn server_without_configuration_runs_standalone() {
     let config = run(&[], "").unwrap().config;
     assert_eq!(config.data_dir, Path::new("./data"));
     assert_eq!((config.clients.client_port, config.tick_time_ms), (2181, 2000));
@@ -133,7 +133,7 @@ fn no_configuration_is_a_sensible_standalone_server() {
 }
 
 #[test]
-fn words_in_place_of_a_file() {
+fn positional_arguments_replace_zoo_cfg() {
     let words = |text: &str| run(&text.split(' ').map(str::to_owned).collect::<Vec<_>>(), "");
     let config = words("2182 /d").unwrap().config;
     assert_eq!(
@@ -154,7 +154,7 @@ fn words_in_place_of_a_file() {
 }
 
 #[test]
-fn options_reach_their_fields() {
+fn options_set_their_config_fields() {
     type Field = fn(&ServerConfig) -> bool;
     let cases: &[(&str, &str, Field)] = &[
         ("dataLogDir=/l", "", |c| c.log_dir() == Path::new("/l/version-2")),
@@ -257,7 +257,7 @@ fn options_reach_their_fields() {
 }
 
 #[test]
-fn what_is_wrong_is_named_with_exit_code_2() {
+fn invalid_options_are_reported_with_exit_code_2() {
     for (lines, flags, part) in [
         (
             "clientPort=2181x",
@@ -408,7 +408,7 @@ fn what_is_wrong_is_named_with_exit_code_2() {
 /// A start that fails tells what is odd about the file, too: the log, where warnings go, has not
 /// begun.
 #[test]
-fn the_cause_is_told_however_the_file_was_saved() {
+fn startup_error_explains_file_encoding_problems() {
     let text = "dataDir=/nonexistent/data\r\nclientPort=2181\r\n";
     let utf16 = |order: fn(u16) -> [u8; 2], mark: &str| {
         format!("{mark}{text}").encode_utf16().flat_map(order).collect::<Vec<u8>>()
@@ -459,7 +459,7 @@ fn the_cause_is_told_however_the_file_was_saved() {
 }
 
 #[test]
-fn an_old_version_turns_off_what_it_lacks() {
+fn compatible_with_disables_features_of_newer_versions() {
     let lines = "snapshot.compression.method=gz\nreconfigEnabled=true\ndigest.enabled=false\n";
     // Compression, paths in closeSession, reconfig, the last zxid in snapshots; the extra size.
     for (version, expected, extra_bytes, warned) in [
@@ -493,7 +493,7 @@ fn an_old_version_turns_off_what_it_lacks() {
 }
 
 #[test]
-fn a_member_without_a_port_for_clients_is_warned_of() {
+fn member_without_a_client_port_causes_a_warning() {
     let loaded =
         member("1", "server.1=localhost:1:2\nserver.2=localhost:3:4\nserver.3=localhost:5:6", &[])
             .unwrap();
@@ -505,7 +505,7 @@ fn a_member_without_a_port_for_clients_is_warned_of() {
 }
 
 #[test]
-fn what_is_odd_is_warned_of() {
+fn suspicious_options_cause_warnings() {
     for (lines, flags, part) in [
         (
             "tickTime=2000 # ms",
@@ -603,7 +603,7 @@ fn what_is_odd_is_warned_of() {
 }
 
 #[test]
-fn what_is_ordinary_is_not_warned_of() {
+fn ordinary_options_cause_no_warning() {
     for (lines, flags) in [
         ("tickTime=2000\ninitLimit=10\nsyncLimit=5\n", ""),
         ("admin.enableServer=false\nadmin.serverPort=8081\nadmin.forceHttps=true", ""),
@@ -627,7 +627,7 @@ fn what_is_ordinary_is_not_warned_of() {
 }
 
 #[test]
-fn a_path_loses_its_comment_only_if_the_shorter_one_exists() {
+fn inline_comment_is_stripped_from_a_path_only_if_the_result_exists() {
     let sandbox = Sandbox::new();
     let exists = sandbox.path().display();
     let text = format!("clientPort=2181\ndataDir={exists} # data\n");
@@ -682,7 +682,7 @@ fn no_two_options_have_the_same_field() {
 }
 
 #[test]
-fn every_known_option_does_what_its_status_says() {
+fn every_option_behaves_according_to_its_support_status() {
     for row in rows().filter(|row| !row.name.starts_with("server")) {
         let name = row.name.replace('*', "example");
         let text = example(row);
@@ -730,7 +730,7 @@ fn every_known_option_does_what_its_status_says() {
 }
 
 #[test]
-fn doors_for_operators_are_read() {
+fn admin_and_metrics_options_are_parsed() {
     let operator = load("", "").unwrap().config.operator;
     let admin = operator.admin.expect("on by default");
     assert_eq!(
@@ -758,7 +758,7 @@ fn doors_for_operators_are_read() {
 }
 
 #[test]
-fn the_own_line_gives_the_client_port() {
+fn client_port_is_taken_from_the_own_server_line() {
     let sandbox = Sandbox::new();
     sandbox.write("myid", "3\n");
     let dynamic = sandbox.write("zoo.cfg.dynamic", "server.3=localhost:2888:3888;127.0.0.1:2199\n");
@@ -795,7 +795,7 @@ const THREE: &str = "server.1=a:2888:3888\nserver.2=b:2888:3888;2182\nserver.3=c
                      observer;127.0.0.1:2183\n";
 
 #[test]
-fn a_member_is_told_its_ensemble() {
+fn ensemble_options_are_parsed() {
     let config = member("2\n", THREE, &[]).unwrap().config;
     let ensemble = config.ensemble.unwrap();
     assert_eq!((config.my_id, ensemble.my_id, config.clients.client_port), (Some(2), Sid(2), 2182));
@@ -925,7 +925,7 @@ fn a_member_is_told_its_ensemble() {
 }
 
 #[test]
-fn one_server_is_standalone_unless_told_otherwise() {
+fn single_server_is_standalone_unless_standalone_is_disabled() {
     for (lines, is_member) in [
         ("clientPort=1\n", false),
         ("clientPort=1\nserver.1=a:1:2\n", false),
@@ -942,7 +942,7 @@ fn one_server_is_standalone_unless_told_otherwise() {
 }
 
 #[test]
-fn the_dynamic_files_give_members_and_versions() {
+fn members_and_versions_are_read_from_dynamic_config_files() {
     let lines = "dynamicConfigFile={D}/zoo.cfg.dynamic.10000000a\nclientPort=2181\n";
     let next = format!("{THREE}server.4=d:1:2\nversion=20000000b");
     let files = [("zoo.cfg.dynamic.10000000a", THREE), ("zoo.cfg.dynamic.next", &next)];
@@ -978,7 +978,7 @@ fn the_dynamic_files_give_members_and_versions() {
 }
 
 #[test]
-fn a_member_that_cannot_be_one_does_not_start() {
+fn invalid_ensemble_configuration_fails_startup() {
     for (my_id, lines, exit_code, part) in [
         ("9", "", 1, "My id 9 not in the peer list"),
         ("x", "", 2, "myid:1: \"x\" is invalid"),
@@ -1022,7 +1022,7 @@ fn a_member_that_cannot_be_one_does_not_start() {
 }
 
 #[test]
-fn what_is_odd_about_an_ensemble_is_warned_of() {
+fn suspicious_ensemble_configuration_causes_warnings() {
     for (my_id, lines, part) in [
         ("1", "", "2 voting servers tolerate no failure"),
         (
@@ -1071,7 +1071,7 @@ fn secrets_are_not_shown() {
 }
 
 #[test]
-fn a_secret_behind_a_misspelled_key_is_not_shown() {
+fn secret_of_a_misspelled_option_is_not_shown() {
     let lines = "ssl.trustStore.pasword=hunter2\nssl.keyStore.pass=hunter2\nssl.quorum.keyStore.\
                  pwd=hunter2\nssl.keyStore.passwordhunter2\nssl.keyStore.paswordhunter2\n";
     let loaded = load(lines, "-Dzookeeper.ssl.keyStore.pasword=hunter2").unwrap();
@@ -1098,7 +1098,7 @@ fn a_secret_behind_a_misspelled_key_is_not_shown() {
 }
 
 #[test]
-fn a_protection_under_a_wrong_name_ends_the_start() {
+fn misspelled_or_misplaced_security_option_fails_startup() {
     for (lines, flags, part) in [
         (
             "quorum.auth.enableSASL=true",
@@ -1143,7 +1143,7 @@ fn a_protection_under_a_wrong_name_ends_the_start() {
 }
 
 #[test]
-fn a_wrong_port_causes_one_message() {
+fn invalid_port_is_reported_only_once() {
     for lines in [
         "secureClientPort=99999\nssl.keyStore.location=/k",
         "secureClientPort=tls\nsecureClientPortAddress=127.0.0.1",
@@ -1160,7 +1160,7 @@ fn a_wrong_port_causes_one_message() {
 }
 
 #[test]
-fn one_port_cannot_be_plain_and_secured() {
+fn client_port_and_secure_client_port_must_differ() {
     let error = load("secureClientPort=2181", "").unwrap_err();
     // Java fails when it binds the second one.
     assert!(
@@ -1215,7 +1215,7 @@ fn directories_that_cannot_be_used_give_exit_code_3() {
 }
 
 #[test]
-fn every_digest_algorithm_is_one_that_we_can_compute() {
+fn every_allowed_digest_algorithm_is_implemented() {
     let row = rows().find(|row| row.name == "DigestAuthenticationProvider.digestAlg").unwrap();
     let Kind::Choice(names) = row.kind else { panic!("{row:?}") };
     for name in names {

@@ -30,7 +30,7 @@ fn load(file: &Path) -> Result<Loaded, ConfigError> {
 }
 
 #[test]
-fn the_server_and_the_tools_choose_the_directory_that_is_in_use() {
+fn server_and_tools_resolve_the_same_data_directory() {
     for (line, entries, chosen, warning) in [
         ("dataDir = @/d \r", &[][..], "d", ""),
         ("dataDir:@/d", &[], "d", ""),
@@ -71,7 +71,7 @@ fn the_server_and_the_tools_choose_the_directory_that_is_in_use() {
 }
 
 #[test]
-fn the_port_for_clients_is_found_whatever_else_is_wrong() {
+fn client_port_is_found_despite_other_configuration_errors() {
     use PortSource::{ClientPort, DynamicLine, SecureClientPort, StaticLine};
     for (lines, expected) in [
         ("clientPort = 1 # 端口\ntickTime=soon", Some((None, 1, ClientPort))),
@@ -94,7 +94,7 @@ fn the_port_for_clients_is_found_whatever_else_is_wrong() {
 }
 
 #[test]
-fn members_are_told_from_standalone_servers() {
+fn ensemble_members_are_distinguished_from_standalone_servers() {
     for (lines, is_member) in [
         ("server.1=h:1:2", false),
         ("standaloneEnabled=true # not false", false),
@@ -108,7 +108,7 @@ fn members_are_told_from_standalone_servers() {
 }
 
 #[test]
-fn messages_show_what_the_author_wrote() {
+fn messages_quote_zoo_cfg_text_as_written() {
     let text = "dataDir=@/ä\ntickTime=两千\ninitLimit=5 # 注意\nserver.1=h:1:2 # 第一\n端口=1\n";
     let (_home, file) = installation(&[], text);
     let message = load(&file).unwrap_err().message;

@@ -8,7 +8,7 @@ use oxkeeper_config::args::{Request, Source};
 
 /// None of these files is a configuration for us, and none may be more than an error with a reason.
 #[test]
-fn no_vector_is_more_than_an_error() {
+fn properties_test_vectors_are_rejected_without_panicking() {
     let directory =
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/vectors/config");
     for file in std::fs::read_dir(&directory).expect("vectors") {

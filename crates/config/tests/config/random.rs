@@ -22,7 +22,7 @@ fn mixture(random: &mut Rng, choices: &[&str], most: usize) -> String {
 
 /// A text as `Properties.store` could write it, in any of the forms that it may have.
 #[test]
-fn properties_come_back_as_they_were_written() {
+fn random_properties_round_trip() {
     let mut random = Rng::with_seed(1);
     for round in 0..2000 {
         let mut expected = Vec::new();
@@ -100,7 +100,7 @@ fn properties_come_back_as_they_were_written() {
 /// Any option with any value in any order: a configuration or a reason that names the file, and no
 /// panic.
 #[test]
-fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
+fn random_zoo_cfg_is_loaded_or_rejected_with_a_reason() {
     const VALUES: &[&str] = &[
         "",
         "0",
@@ -186,7 +186,7 @@ fn any_zoo_cfg_is_read_or_refused_with_a_reason() {
 
 /// Files of variables beside bash, which sources the same texts.
 #[test]
-fn environment_files_mean_what_bash_makes_of_them() {
+fn random_env_files_are_parsed_like_bash() {
     let pieces = [
         "a",
         "B7",

@@ -298,7 +298,7 @@ mod tests {
 
     /// Each row: what the slow clients send, and how many of them reach the handler.
     #[test]
-    fn probes_are_answered_beside_any_crowd() {
+    fn health_probes_are_answered_during_a_connection_flood() {
         let (all, body) = (MAX_CONNECTIONS + 6, "HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n");
         for (request, handled) in [
             (String::new(), 0),

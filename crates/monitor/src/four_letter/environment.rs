@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_is_named_as_its_address_is() {
+    fn canonical_host_name_is_read_from_the_hosts_file() {
         let hosts = "127.0.0.1 localhost\n# 10.0.0.9 wrong\n10.0.0.5\tkeeper.example.org keeper # \
                      this one\n::1 localhost ip6\n";
         for (name, expected) in [
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_user_is_found_by_number() {
+    fn user_is_looked_up_by_uid() {
         let users = "root:x:0:0:root:/root:/bin/sh\nzookeeper:x:104:110::/var/lib/zookeeper:/bin/\
                      false\nbroken\n";
         let user = User::find("104", users);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn no_value_is_empty_and_the_process_uses_memory() {
+    fn envi_has_no_empty_values_and_reports_memory_usage() {
         let environment = gather("3.9.6-x, built on y");
         assert!(environment.iter().all(|(_, value)| !value.is_empty() && !value.contains('\n')));
         let of = |key| {

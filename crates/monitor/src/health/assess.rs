@@ -749,7 +749,7 @@ mod tests {
     }
 
     #[test]
-    fn who_serves_without_findings_is_well() {
+    fn serving_server_without_findings_is_healthy() {
         for (facts, summary) in [
             (alone(), "ok, standalone"),
             (member(Role::Leading), "ok, leader"),
@@ -772,7 +772,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_is_judged_by_reactors_disk_clock_and_certificates() {
+    fn standalone_health_covers_reactors_disk_clock_and_certificates() {
         let certificate = |days: i64| {
             let (part, ends) = (oxkeeper_tls::Part::Own, NOW.wall_ms / 1000 + days * 86_400);
             let (name, begins) = ("CN=zk".to_owned(), ends - 180 * 86_400);
@@ -876,7 +876,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_tells_who_is_missing_behind_or_of_another_mind() {
+    fn leader_reports_missing_lagging_and_differently_configured_members() {
         let missing = changed(member(Role::Leading), |_, ensemble| {
             ensemble.learners.remove(0);
             ensemble
@@ -912,7 +912,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_is_a_finding_only_in_the_line_of_another_member() {
+    fn wildcard_address_is_reported_only_for_other_members() {
         let facts = changed(member(Role::Following), |_, ensemble| {
             ensemble
                 .config
@@ -931,7 +931,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_leader_says_why() {
+    fn leaderless_member_reports_the_reason() {
         let gone = Contact { changed_ms: seconds_ago(20), ..Contact::default() };
         let isolated = changed(member(Role::Looking), |facts, ensemble| {
             facts.service.since_ms = seconds_ago(20);
@@ -981,7 +981,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_misses_voters_only_after_it_has_called_them() {
+    fn observer_reports_missing_voters_only_after_trying_to_connect() {
         // Server 2 was restarted long ago, and the leader has just gone.
         let looking = |seconds: u64| {
             changed(member(Role::Looking), |facts, ensemble| {
@@ -1004,7 +1004,7 @@ mod tests {
     }
 
     #[test]
-    fn an_obstacle_counts_while_its_member_is_there() {
+    fn unreachable_leader_is_reported_only_while_its_election_link_is_up() {
         let blocked = changed(member(Role::Looking), |_, ensemble| {
             ensemble.contacts.values_mut().for_each(|one| one.heard_ms = Some(seconds_ago(1)));
             let obstacle = Some(Obstacle::Unreachable(Sid(3)));
@@ -1024,7 +1024,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_closes_the_quorum_probe_at_once_and_readiness_later() {
+    fn write_stall_fails_the_quorum_probe_immediately_and_readiness_later() {
         let waiting = |ms| Facts { write_waits_since_ms: Some(NOW.mono_ms - ms), ..alone() };
         assert_eq!(found(&waiting(1_500)), []);
         let told = changed(member(Role::Observing), |_, ensemble| ensemble.is_stalled = true);
@@ -1042,7 +1042,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_this_process_is_blamed_on_nothing() {
+    fn process_pause_causes_no_false_health_findings() {
         let woken = changed(member(Role::Leading), |facts, ensemble| {
             facts.longest_turn_ms = 20_000;
             facts.syncs.running_since_ms = Some(seconds_ago(20));
@@ -1055,7 +1055,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_keeps_its_age_and_terms_are_counted() {
+    fn findings_keep_their_start_time_and_frequent_elections_are_reported() {
         let mut past = HealthHistory::default();
         let sick = changed(member(Role::Following), |facts, _| facts.clock.ahead_ms = Some(-5_000));
         let first = assess(&sick, &mut past).findings[0].since_ms;

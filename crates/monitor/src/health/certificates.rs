@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_judged_by_the_share_of_life_that_is_left() {
+    fn expiry_severity_depends_on_the_remaining_fraction_of_validity() {
         for (part, life, left, expected) in [
             (Part::Own, DAY, DAY - 300, None),
             (Part::Own, DAY, 4 * 3600, None),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn each_concern_is_told_once_and_with_its_date() {
+    fn each_certificate_finding_is_reported_once_with_its_date() {
         let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause };
         let problems = vec![problem(Cause::NotYetValid(NOW + 8)), problem(Cause::OtherKey)];
         let one = Credentials { problems, ..credentials(Part::Own, DAY, -60) };

@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_range_has_its_unit() {
+    fn byte_sizes_are_formatted_with_a_suitable_unit() {
         assert_eq!(
             [0, 1023, 1536, 5 << 30].map(size),
             ["0 bytes", "1023 bytes", "1.5 KiB", "5.0 GiB"]

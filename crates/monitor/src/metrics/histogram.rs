@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn small_values_give_the_percentiles_that_java_gives() {
+    fn percentiles_of_small_values_match_zookeeper() {
         assert_eq!(quantiles([]), [0, 0, 0, 0]);
         assert_eq!(quantiles([7]), [7, 7, 7, 7]);
         // The four reads of the captured run: 0..3 ms, whose median prints as 2.
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn every_value_stays_within_one_sixteenth() {
+    fn bucket_error_is_at_most_one_sixteenth() {
         let mut value = 0i64;
         while value < 1 << TOP_BIT {
             let shown = middle(bucket(value));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn distributions_are_compared_with_earlier_ones() {
+    fn earlier_distribution_can_be_subtracted() {
         let histogram = Histogram::new();
         let taken = |histogram: &Histogram| {
             let mut merged = Merged::new();

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_are_found_among_many_in_bounded_memory() {
+    fn busiest_paths_are_found_with_bounded_memory() {
         let paths = BusyPaths::new(true, 0);
         for round in 0..5000_u64 {
             read(&paths, 1, &format!("/once/{round}"), 1);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_is_forgotten() {
+    fn path_counts_of_old_windows_expire() {
         let paths = BusyPaths::new(true, 0);
         read(&paths, 5_000, "/early", 1);
         read(&paths, 12_000, "/late", 4);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn under_load_fewer_are_noted_and_afterwards_all_again() {
+    fn sampling_rate_drops_under_load_and_recovers() {
         let paths = BusyPaths::new(true, 0);
         assert_eq!(paths.one_of(), 1);
         (0..=NOTED_IN_WINDOW).for_each(|_| read(&paths, 1, "/a", 1));

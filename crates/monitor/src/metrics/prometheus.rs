@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_that_of_java() {
+    fn prometheus_output_matches_zookeeper() {
         let metrics = Metrics::new();
         metrics.keep_all_distributions();
         metrics.record(|recorder| {
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_forget_what_is_long_ago() {
+    fn quantiles_exclude_values_outside_the_time_window() {
         let metrics = Metrics::new();
         let exporter = Exporter::default();
         let begun = Instant::now();
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_is_shown() {
+    fn process_metrics_are_exported() {
         let names: Vec<String> = process().into_iter().map(|family| family.name).collect();
         for name in [
             "process_cpu_seconds_total",

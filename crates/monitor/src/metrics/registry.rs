@@ -501,7 +501,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_record_apart_and_are_read_together() {
+    fn per_thread_metrics_are_merged_on_read() {
         let metrics = Metrics::new();
         std::thread::scope(|scope| {
             for thread in 0..4i64 {
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_server_begins_with_latencies_and_packets_of_its_own() {
+    fn server_stats_reset_clears_latencies_and_packet_counts() {
         let metrics = Metrics::new();
         let (one, two) = (metrics.recorder(), metrics.recorder());
         for recorder in [&one, &two] {
@@ -578,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_clears_all_parts_and_keeps_keys_and_lasting_counts() {
+    fn reset_clears_all_shards_but_keeps_keys_and_lifetime_counters() {
         let metrics = Metrics::new();
         let (one, two) = (metrics.recorder(), metrics.recorder());
         for recorder in [&one, &two] {
@@ -616,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_recorder_stays_counted_and_its_part_is_used_again() {
+    fn dropped_recorder_keeps_its_counts_and_its_shard_is_reused() {
         let metrics = Metrics::new();
         for _ in 0..100 {
             let recorder = metrics.recorder();
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_a_set_are_bounded() {
+    fn keys_of_a_metric_set_are_bounded() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
         let long = [MAX_KEY_BYTES + 1, MAX_KEY_BYTES].map(|bytes| "x".repeat(bytes));

@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_server_its_gauges_are_not_there() {
+    fn server_gauges_are_omitted_while_not_serving() {
         let gauges = GaugeValues::without_server();
         let mut there = Vec::new();
         gauges.each_filled(&Metrics::new().read(), |gauge, _| there.push(gauge.name()));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_error_ends_the_report() {
+    fn report_stops_at_the_first_error() {
         let mut calls = 0;
         let ended = report(&Metrics::new().read(), &GaugeValues::default(), |_, _| {
             calls += 1;

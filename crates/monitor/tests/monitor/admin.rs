@@ -61,7 +61,7 @@ fn captured(role: &str, command: AdminCommand) -> String {
 }
 
 #[test]
-fn members_answer_as_java() {
+fn ensemble_admin_commands_match_zookeeper() {
     for (role, my_id, zxid) in
         [("follower", 1, 0), ("leader", 2, 0x1_0000_0000), ("observer", 3, 0x1_0000_0000)]
     {
@@ -84,7 +84,7 @@ fn members_answer_as_java() {
 }
 
 #[test]
-fn a_leader_names_its_observers() {
+fn observers_command_lists_the_observers_of_a_leader() {
     let theirs: Value =
         serde_json::from_str(&captured("leader", AdminCommand::Observers)).expect("JSON");
     let seen = &theirs["observers"][0];
@@ -118,7 +118,7 @@ fn a_leader_names_its_observers() {
 }
 
 #[test]
-fn a_leader_shows_its_proposals() {
+fn leader_reports_proposal_statistics() {
     let (reading, gauges) = (Metrics::new().read(), GaugeValues::default());
     let metrics = MetricsView {
         reading: &reading,

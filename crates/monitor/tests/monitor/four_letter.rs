@@ -101,7 +101,7 @@ fn connections() -> Vec<ConnectionView> {
 }
 
 #[test]
-fn short_answers() {
+fn short_command_responses_match_zookeeper() {
     let view = serving();
     for (command, expected) in [
         (Command::Ruok, vector!("ruok")),
@@ -124,7 +124,7 @@ fn short_answers() {
 }
 
 #[test]
-fn a_server_that_does_not_serve_says_so() {
+fn commands_report_that_the_server_is_not_serving() {
     let view = ServerView {
         serving: false,
         health: Some(Health::starting(1_700_000_000_000)),
@@ -147,7 +147,7 @@ fn a_server_that_does_not_serve_says_so() {
 }
 
 #[test]
-fn srvr_and_stat() {
+fn srvr_and_stat_match_zookeeper() {
     let statistics = Statistics {
         latency_average_ms: 0.1625,
         latency_max_ms: 7,
@@ -195,7 +195,7 @@ fn connections_of_stat() -> Vec<ConnectionView> {
 }
 
 #[test]
-fn srvr_of_other_roles() {
+fn srvr_output_depends_on_the_role() {
     let view = ServerView { mode: Mode::ReadOnly, ..serving() };
     assert!(
         answer(Command::Srvr, &view)
@@ -210,7 +210,7 @@ fn srvr_of_other_roles() {
 }
 
 #[test]
-fn cons() {
+fn cons_matches_zookeeper() {
     assert_eq!(
         answer(Command::Cons, &ServerView { connections: connections(), ..serving() }),
         vector!("cons")
@@ -244,7 +244,7 @@ fn configuration() -> ConfigurationView {
 }
 
 #[test]
-fn conf_and_dirs() {
+fn conf_and_dirs_match_zookeeper() {
     let mut view = ServerView {
         configuration: configuration(),
         data_dir_size_bytes: 67_108_880,
@@ -270,7 +270,7 @@ fn conf_and_dirs() {
 }
 
 #[test]
-fn dump() {
+fn dump_matches_zookeeper() {
     let ephemerals = vec![
         (ONE, vec!["/a/e2".to_owned(), "/a/e1".to_owned()]),
         (TWO, vec!["/q\u{e9}".to_owned()]),
@@ -303,7 +303,7 @@ fn dump() {
 }
 
 #[test]
-fn dump_of_other_roles() {
+fn dump_output_depends_on_the_role() {
     let bucket = |session| vec![SessionBucket { expires_ms: EXPIRY_MS, sessions: vec![session] }];
     let sets = |session| {
         format!("Session Sets (1)/(1):\n1 expire at Mon Nov 23 01:40:00 UTC 2026:\n\t{session}\n")
@@ -330,7 +330,7 @@ fn dump_of_other_roles() {
 }
 
 #[test]
-fn busy_tells_rates_and_paths() {
+fn busy_command_lists_paths_with_their_rates() {
     let rate = |path: &str, reads, writes| PathRate { path: path.to_owned(), reads, writes };
     let view = ServerView {
         busy_paths: vec![rate("/a b", 1500.04, 0.5), rate("/c", 0.0, 2.0)],
@@ -340,7 +340,7 @@ fn busy_tells_rates_and_paths() {
 }
 
 #[test]
-fn hash_and_watches() {
+fn hash_and_watch_commands_match_zookeeper() {
     let by_path = vec![("/missing".to_owned(), vec![ONE])];
     // Java keeps a session whose watches have all fired.
     let by_session = vec![(TWO, vec![]), (ONE, vec!["/missing".to_owned()])];
@@ -373,7 +373,7 @@ fn hash_and_watches() {
 }
 
 #[test]
-fn envi_has_java_s_keys_in_java_s_order() {
+fn envi_keys_and_their_order_match_zookeeper() {
     let view = ServerView { environment: environment::gather(JAVA_VERSION), ..serving() };
     let text = answer(Command::Envi, &view);
     let masked: String = text
@@ -427,7 +427,7 @@ fn keys(text: &str) -> BTreeSet<(String, &'static str)> {
 }
 
 #[test]
-fn mntr_of_a_fresh_server_has_java_s_keys_and_kinds_of_values() {
+fn mntr_keys_and_value_types_match_zookeeper_at_startup() {
     let ours = monitor(&Metrics::new(), &GaugeValues::default(), None);
     assert_eq!(keys(&ours), keys(vector!("mntr.fresh")));
     // Whatever Java has at zero or -1 on a fresh server is so here; the rest depends on the run.
@@ -443,7 +443,7 @@ fn mntr_of_a_fresh_server_has_java_s_keys_and_kinds_of_values() {
 }
 
 #[test]
-fn mntr_after_requests_and_after_a_reset_has_java_s_keys() {
+fn mntr_keys_match_zookeeper_after_requests_and_a_reset() {
     let metrics = Metrics::new();
     let recorder = metrics.recorder();
     for bytes in [70, 70, 74] {
@@ -483,7 +483,7 @@ fn mntr_begins_with_version_and_state() {
 }
 
 #[test]
-fn an_observer_names_the_member_that_it_follows() {
+fn mntr_of_an_observer_shows_its_observer_master() {
     let metrics = Metrics::new();
     let (reading, gauges) = (metrics.read(), GaugeValues::default());
     for (master, line) in [
@@ -523,7 +523,7 @@ impl Listing for ManyWatches {
 }
 
 #[test]
-fn a_long_answer_comes_in_pieces_and_can_be_cut_short() {
+fn long_response_is_chunked_and_can_be_aborted() {
     let many = ManyWatches { paths: 1_000_000 };
     let view = ServerView { watches_by_path: Some(&many), ..serving() };
     let (mut bytes, mut longest) = (0, 0);
@@ -550,7 +550,7 @@ fn a_long_answer_comes_in_pieces_and_can_be_cut_short() {
 }
 
 #[test]
-fn needs_name_all_that_a_word_prints() {
+fn each_command_declares_all_view_parts_that_it_prints() {
     // A view with only what `needs` names answers as a full one does.
     let ephemerals = vec![(ONE, vec!["/e".to_owned()])];
     let by_path = vec![("/w".to_owned(), vec![ONE])];
@@ -639,7 +639,7 @@ fn needs_name_all_that_a_word_prints() {
 }
 
 #[test]
-fn conf_prints_options_of_the_table_in_javas_order() {
+fn conf_prints_known_options_in_zookeeper_order() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("zoo.cfg");
     std::fs::write(

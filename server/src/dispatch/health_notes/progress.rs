@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oversleeping_is_a_pause_and_being_held_up_is_none_while_it_lasts() {
+    fn late_wakeup_counts_as_a_process_pause_but_a_blocked_thread_does_not() {
         let awake = Awake::new(100);
         assert_eq!(awake.since_ms(9_000), 100);
         awake.fall_asleep();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn each_commit_ends_the_wait() {
+    fn each_commit_resets_the_write_stall_timer() {
         let mut commits = Commits::default();
         for (now_ms, committed, has_proposals, asked_ms, expected) in [
             (10, 1, false, None, None),

@@ -271,7 +271,7 @@ mod tests {
     use std::os::unix::process::ExitStatusExt as _;
 
     #[test]
-    fn only_a_good_verdict_of_a_program_that_ends_well_allows_a_reload() {
+    fn reload_requires_the_new_binary_to_pass_its_check_and_exit_cleanly() {
         let (success, crash) = (Some(ExitStatus::from_raw(0)), Some(ExitStatus::from_raw(11)));
         let good = format!("noise\n{MARK}{{\"verdict\":\"good\"}}\n");
         assert_eq!(read_verdict(&good, success), Ok(()));

@@ -112,7 +112,7 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     #[test]
-    fn only_the_socket_that_is_due_is_closed_while_the_work_is_stuck() {
+    fn stuck_reload_closes_only_sockets_past_their_deadline() {
         let [(later, _peer), (due, mut client)] = [0, 1].map(|_| UnixStream::pair().unwrap());
         client.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         let sockets = [(&later, u64::MAX), (&due, clock::now_ms() + 1)];

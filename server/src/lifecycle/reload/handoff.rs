@@ -154,7 +154,7 @@ mod tests {
         "was_serving":true}"#;
 
     #[test]
-    fn version_1_is_read_and_no_damage_of_it_panics() {
+    fn handoff_version_1_is_decoded_and_corrupt_input_does_not_panic() {
         let parcel = HandoffState::decode(OF_VERSION_1.as_bytes()).expect("valid");
         assert_eq!(parcel.content.as_deref(), Some(&b"a=\xff"[..]));
         assert_eq!(parcel.descriptors().collect::<Vec<_>>(), [6, 11, 7, 8, 3, 9, 10]);

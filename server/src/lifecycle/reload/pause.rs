@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_start_scales_the_estimate_and_a_short_one_does_not() {
+    fn pause_estimate_is_calibrated_only_by_a_long_startup() {
         let load = |nodes| Load { nodes, ..Load::default() };
         let speed = |nodes, took_ms| Speed::after(&load(nodes), Duration::from_millis(took_ms));
         assert_eq!(

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_stays_only_for_the_same_address() {
+    fn listener_is_reused_only_for_the_same_address() {
         for (wanted, option, bound, expected) in [
             ("[::]:2181", CLIENTS, "[::]:2181", true),
             ("0.0.0.0:2181", CLIENTS, "[::]:2181", true),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_port_has_to_be_free_of_other_programs_and_options() {
+    fn new_port_must_not_be_used_by_another_process_or_option() {
         let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
         let taken = socket.local_addr().expect("bound");
         let (clients, admin) =

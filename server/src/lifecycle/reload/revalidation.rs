@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_are_closed_whom_a_change_concerns() {
+    fn reload_closes_only_connections_affected_by_changed_auth_settings() {
         let enforced = "enforce.auth.enabled=true enforce.auth.schemes=digest";
         let (a, b) = (
             "DigestAuthenticationProvider.superDigest=a:x",

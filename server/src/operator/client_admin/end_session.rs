@@ -437,7 +437,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_only_when_its_client_must_have_noticed() {
+    fn endsession_waits_until_the_client_must_have_noticed_the_disconnect() {
         let told = |count, timeout_ms, has_returned| DisconnectResponse {
             count,
             timeout_ms,
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_all_tools_print_them() {
+    fn client_addresses_are_parsed_in_all_printed_formats() {
         for (text, expected) in [
             ("10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),
             ("/10.0.0.7:53306", Some(("10.0.0.7", Some(53_306)))),

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_earns_a_rest_and_a_crowd_is_refused() {
+    fn throttle_enforces_a_cooldown_and_rejects_excess_callers() {
         let gate = Throttle::by_elapsed_time();
         let status = || gate.pass(|| false, || Ok(200)).unwrap_or_else(|refusal| refusal.0);
         let work = || {

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_positive_integer_is_a_size() {
+    fn ensemble_size_file_must_contain_one_positive_integer() {
         for text in ["3", "3\n", "\u{feff} 3\r\n"] {
             assert_eq!(parse(text), Ok(3), "{text:?}");
         }

@@ -123,7 +123,7 @@ mod tests {
     use oxkeeper_zab::{LeaseMessage, Notification};
 
     #[test]
-    fn a_letter_is_read_back_and_is_neither_a_vote_nor_a_beat() {
+    fn rpc_frame_round_trips_and_is_not_decoded_as_a_vote_or_heartbeat() {
         for content in ["", "{\"ask\":\"clients\"}"] {
             let letter = RpcFrame {
                 offset: usize::MAX,

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn who_works_or_keeps_the_rate_stays_and_who_trickles_goes() {
+    fn slow_connection_is_evicted_but_working_and_fast_ones_are_kept() {
         let (all, add) = five();
         all[0].work(Priority::Normal).expect("it has a place");
         all[1].transferred(10 << 20);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn stalled_readers_go_until_the_answers_fit() {
+    fn stalled_readers_are_evicted_until_responses_fit_the_memory_limit() {
         let (all, _) = five();
         for place in &all[1..4] {
             place.entry(&mut place.places.table()).answer_bytes = MAX_UNSENT_BYTES / 3;

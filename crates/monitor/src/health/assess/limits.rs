@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_warns_from_four_fifths_on_and_hides_what_may_not_be_seen() {
+    fn each_limit_warns_at_80_percent_and_hides_restricted_paths() {
         for limit in Limit::ALL {
             let found = |usage| finding(&alone(), &Headroom { usage, left_ms: None });
             assert!(found(usage(limit, 799)).is_none(), "{limit:?}");
@@ -194,7 +194,7 @@ mod tests {
 
     /// Each row: the use at intervals of a minute, and the minutes that are left then.
     #[test]
-    fn the_time_left_follows_the_growth_since_the_lowest_sample() {
+    fn time_to_limit_is_extrapolated_from_the_lowest_sample() {
         for (uses, minutes) in [
             (&[800][..], None),
             (&[800, 800, 800], None),

@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_has_a_beginning_and_an_end() {
+    fn incidents_record_their_start_and_end_times() {
         let mut records = Records::default();
         let missing = || {
             vec![Condition { key: "missing 2".to_owned(), what: "server 2 is missing".to_owned() }]
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_counts_what_is_new() {
+    fn sample_covers_only_requests_since_the_previous_sample() {
         let metrics = Metrics::new();
         let observe = |count, ms| {
             metrics.record(|recorder| {

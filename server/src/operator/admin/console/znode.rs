@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_follow_each_other_both_ways() {
+    fn children_are_paginated_forwards_and_backwards() {
         // An order that is not that of the names.
         let names: Vec<String> =
             (0..1000).map(|number| format!("n{:03}", number * 7 % 1000)).collect();
